@@ -9,7 +9,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// Counts the new connections that a larger pool would have saved.
 #[derive(Default)]
 pub(super) struct Churn {
-    /// Until when the two counts are valid.
+    /// When `closed` and `replaced` start again from zero.
     window_ends: Option<Instant>,
     closed: u32,
     replaced: u32,
@@ -44,7 +44,7 @@ impl Churn {
 mod tests {
     use super::*;
 
-    /// How often ten bursts are reported, each of which opens 100 connections and then closes some.
+    /// Counts the reports during ten bursts. Each burst opens 100 connections, and then closes `closed` of them.
     fn reports(closed: u32, pause: Duration) -> usize {
         let (mut churn, mut now, mut reports) = (Churn::default(), Instant::now(), 0);
         for _ in 0..10 {

@@ -1,4 +1,5 @@
-//! Runs commands on the master of a slot, for all that is not a lock: observers, witnesses, removals and checks of a password.
+//! Runs blocking commands on the master of a slot. This serves everything but locks: observers, witnesses, the removal of
+//! leftover entries, and checks of a new password.
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex};
@@ -18,19 +19,20 @@ use crate::runtime::uptime;
 
 /// How long work in the background waits for addresses. The system's resolver usually gives up earlier.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(60);
-/// A cancel casts doubt on a server that has been silent for this long. Some programs end all slow queries by cancels, and would
-/// otherwise keep asking a dead address.
+/// If a call is cancelled after the server was silent for this long, that counts as a failure of the address. Some programs
+/// cancel every slow query before its timeout, and would otherwise keep asking a dead address.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(500);
 
 /// Which connection carries the commands, and how much time they have.
 #[derive(Clone, Copy)]
 pub(crate) enum Via<'a> {
-    /// One that stays open for the next question. After a success there must be no subscription left, and no answer to wait for.
+    /// A connection that stays open for the next call. After a success the caller must have left no subscription and no owed
+    /// answer.
     Pooled { until: Instant, cancellation: &'a Cancellation },
-    /// One that ends with the call.
+    /// A new connection that closes when the call ends.
     New { until: Instant, cancellation: &'a Cancellation },
-    /// The same for a thread of the library. Each address has `patience`, and the next one is tried after any error. `login`
-    /// replaces that of the client.
+    /// A new connection for a background thread of the library. Each address gets `patience`, and the next one is tried after any
+    /// error. `login`, if given, is used in place of the client's.
     Background { patience: Duration, login: Option<&'a Login> },
 }
 
@@ -54,7 +56,8 @@ impl<'a> Via<'a> {
     }
 }
 
-/// A client's way to its servers. Unlike a pool, a thread can keep it without keeping the client open.
+/// What a client needs to connect to its servers. A background thread keeps this and not the `Pool`, which would keep the client
+/// open.
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(super) target: Arc<Target>,
@@ -71,7 +74,8 @@ impl Connector {
     pub(crate) fn run<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Result<T> {
         via.cancellation().check()?;
         let mut has_tried = false;
-        // A client without locks does not listen to its sentinels, and a former master would answer that nobody holds the lock.
+        // With sentinels, look up the master before using a pooled connection. A client without locks does not hear of failovers,
+        // and a former master would answer that nobody holds the lock.
         if self.target.sentinels().is_none()
             && let Some(outcome) = self.run_pooled(slot, via, talk, &mut has_tried)
         {
@@ -89,7 +93,7 @@ impl Connector {
             if let Via::Background { login: Some(login), .. } = via {
                 server.access.login = Arc::new(login.clone().into());
             }
-            // A silent address must leave time for the others.
+            // Each remaining address gets an equal share of the time to connect, so that a silent one cannot use it all.
             let shares = if is_background { 1 } else { addresses.len() - at };
             let is_reached = Cell::new(false);
             outcome = server.access.retry_if_learned(|| {
@@ -127,12 +131,13 @@ impl Connector {
         outcome
     }
 
-    /// Closes the connections that wait for the next question.
+    /// Closes the pooled connections of observers.
     pub(crate) fn close_pooled(&self) {
         self.idle.close_blocking(|_| true);
     }
 
-    /// Returns `None` if a new connection has to do the work. After one has failed, no connection of a lock is tried.
+    /// Runs `talk` on a pooled connection. Returns `None` if a new connection has to do the work. Once `has_tried` is set, a
+    /// pooled connection has failed in this call, and the unused connections of locks are left alone.
     fn run_pooled<T>(
         &self,
         slot: Option<u16>,
@@ -141,7 +146,7 @@ impl Connector {
         has_tried: &mut bool,
     ) -> Option<Result<T>> {
         let Via::Pooled { until, cancellation } = via else { return None };
-        // The network may have dropped the connection in silence. A new one then needs time too.
+        // The network may have dropped the pooled connection silently. So keep half of the time for a new one.
         let patience = (via.time_left() / 2).min(self.connect_timeout);
         let begun = Instant::now();
         let pooled = self.idle.take_blocking(slot);
@@ -158,9 +163,10 @@ impl Connector {
         let outcome = talk(&mut blocking);
         match &outcome {
             Ok(_) => self.give_back(blocking, pooled.login, begun),
-            // These say nothing about the server. Only this connection ends, because it may still get replies.
+            // These errors say nothing about the server. Only this connection is closed, because late replies may still arrive on
+            // it.
             Err(error) if matches!(error.status(), Status::Unclear | Status::Cancelled) => {}
-            // The server may have closed its connections, or may be a master no more.
+            // The server may have closed its connections, or may no longer be the master. So drop the other pooled ones too.
             Err(error) => {
                 self.idle.close_blocking(|other| *other.blocking.address() == address);
                 if error.status().is_of_connection() {
@@ -186,13 +192,14 @@ impl Connector {
             return self.target.route_within(slot, false, via.time_left(), via.cancellation());
         };
         self.target.route_within(slot, false, LOOKUP_PATIENCE, &UNCANCELLABLE).or_else(|error| {
-            // The nodes may no longer tell their layout to the current login.
+            // A new login is being tested, and the cluster may already refuse the current one its slot map. So try the URL's
+            // nodes.
             let seeds = login.and(self.target.cluster()).ok_or(error)?;
             Ok(seeds.iter().flat_map(|seed| seed.location.addresses()).flatten().collect())
         })
     }
 
-    /// Doubts that the master is at this address.
+    /// Makes the router doubt that the master is at this address. With `prefers_others`, other addresses are tried first.
     fn note_failure(&self, address: &Address, prefers_others: bool) {
         if prefers_others {
             self.target.missed(address);

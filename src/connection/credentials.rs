@@ -21,7 +21,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest and the longest pause after a refused login.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
 
-/// The credentials of one client.
 pub(crate) struct Credentials {
     target: Arc<Target>,
     connections: Mutex<Vec<Weak<Connection>>>,
@@ -33,7 +32,7 @@ pub(crate) struct Credentials {
     woken: Condvar,
 }
 
-/// Requests to read the files at once, by their numbers.
+/// Numbered requests to read the files at once. A caller's request is served when `done` has reached its number.
 #[derive(Default)]
 struct Readings {
     asked: u64,
@@ -46,7 +45,7 @@ pub(crate) struct LoginRetry {
     revision: u32,
     /// When the refusals began, and the reading of the files that the call waits for.
     refused: Option<(Instant, Option<u64>)>,
-    /// Whether the call is a campaign after a lost term.
+    /// Whether the call is a former leader's campaign to be elected again.
     pub(crate) follows_term: bool,
 }
 
@@ -73,18 +72,18 @@ impl Credentials {
         Ok(credentials)
     }
 
-    /// All connections of the client's locks.
     pub(super) fn connections(&self) -> Vec<Arc<Connection>> {
         lock(&self.connections).iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Ends the thread. Does not wait for it.
+    /// Tells the thread that reads the files to end, without waiting for it.
     pub(super) fn end(&self) {
         lock(&self.readings).is_over = true;
         self.woken.notify_one();
     }
 
-    /// Keeps the login of a new connection up to date. `revision` is from before it was opened.
+    /// Registers a new connection for changes of the login. `revision` is the login's revision from before the connection was
+    /// opened, so that a change during the opening is not missed.
     pub(super) fn add(&self, connection: &Arc<Connection>, revision: u32) {
         push_weak(&mut lock(&self.connections), Arc::downgrade(connection));
         if self.target.login().revision() != revision {
@@ -98,14 +97,15 @@ impl Credentials {
         self.connections().iter().for_each(|connection| connection.log_in_again());
     }
 
-    /// Begins a call that may have to log in.
+    /// Returns the retry state for a new call that may have to log in.
     pub(crate) fn begin(&self) -> LoginRetry {
         LoginRetry { revision: self.target.login().revision(), refused: None, follows_term: false }
     }
 
-    /// The pause before another attempt, if new credentials may mend this error. The server can be ahead of the client in
-    /// a rotation. So a call waits for one reading of the files, and a waiter that has lost its connection waits longer.
-    /// So does a former leader, because the rotation may be what has ended its term.
+    /// Returns how long to wait before another attempt, or `None` if new credentials cannot cure this error. When credentials are
+    /// rotated, the server may get the new ones before the client does. So every call waits for one reading of the files. A
+    /// waiter that has lost its connection keeps trying for `patience`. So does a former leader, whose term the rotation may have
+    /// ended.
     pub(crate) fn retry_after(
         &self,
         retry: &mut LoginRetry,
@@ -137,7 +137,7 @@ impl Credentials {
         readings.asked
     }
 
-    /// Waits until a reading is due, and returns the latest request. `None` at the end.
+    /// Waits until the files have to be read, and returns the number of the latest request. `None` once the client has ended.
     fn next_reading(&self) -> Option<u64> {
         let rests = |readings: &mut Readings| !readings.is_over && readings.done == readings.asked;
         let woken = self.woken.wait_timeout_while(lock(&self.readings), INTERVAL, rests);

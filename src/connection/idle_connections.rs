@@ -18,7 +18,8 @@ pub(super) struct IdleConnections {
     target: Arc<Target>,
     pool_size: usize,
     idle_timeout: Duration,
-    /// The last used one is last. Closing a lock's connection takes its mutex, so that happens outside of this one.
+    /// The most recently used connection is last. Closing a lock's connection locks that connection's mutex, so unlock this one
+    /// first.
     all: Mutex<Vec<Idle>>,
     /// Closes blocking connections after `idle_timeout`. The connection of a lock has its own timer.
     timer: Mutex<Option<Timer>>,
@@ -67,13 +68,13 @@ impl IdleConnections {
     }
 
     pub(super) fn take_blocking(&self, slot: Option<u16>) -> Option<Box<PooledBlockingConnection>> {
-        // The timer is late if the process was frozen.
+        // Do not rely on the timer to have closed them: it is late if the process was frozen.
         self.close_outdated_blocking();
         let idle = self.take(slot, |idle| idle.blocking().is_some())?;
         if let Idle::OfObserver(pooled) = idle { Some(pooled) } else { None }
     }
 
-    /// Turns the unused connection of a lock into that of an observer. It may wait for the server, until this time at most.
+    /// Turns the unused connection of a lock into that of an observer. May wait for the server's replies, at most until `until`.
     pub(super) fn take_over_from_lock(
         &self,
         slot: Option<u16>,
@@ -121,7 +122,7 @@ impl IdleConnections {
         }
     }
 
-    /// Notes that a lock has found no connection here.
+    /// Notes that a lock had to open a connection, and logs advice if the pool proves too small.
     pub(super) fn note_opened(&self) {
         if lock(&self.churn).note_opened(Instant::now()) {
             let pool_size = self.pool_size;

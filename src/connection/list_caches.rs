@@ -1,4 +1,5 @@
-//! A client's list caches, one for each server, and the connections without locks that fetch them or try the path.
+//! A client's list caches, one for each server. This file also opens the connections without locks that fetch a full list, or
+//! that test the network path (see `network_path.rs`).
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -14,7 +15,7 @@ use crate::redis::server::Server;
 use crate::redis::transport::Address;
 use crate::runtime::KeepAlive;
 
-/// If connecting takes longer, a waiter's connection fetches the list.
+/// The time limit for opening a separate connection for the full list. After that, a waiter's own connection fetches the list.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
 /// The list caches outlive the connections, because each short attempt may have a new one.
@@ -85,8 +86,8 @@ impl Peer for ServerListCache {
 }
 
 impl ServerListCache {
-    /// The caller has the mutex of a waiter's connection. Locking the new one cannot deadlock, because that connection
-    /// has no locks, and so never calls another.
+    /// Opens a connection without locks. The caller holds the mutex of a waiter's connection. Locking the new connection too
+    /// cannot deadlock, because a connection without locks never locks another one.
     fn open(self: &Arc<Self>, limit: Duration) -> Result<Arc<Connection>> {
         let (server, address) = (self.server.clone(), self.address.clone());
         let to = Destination { server, address, list_cache: self.clone(), peer: self.clone() };

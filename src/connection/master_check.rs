@@ -9,11 +9,12 @@ use crate::connection::session::RefusingMaster;
 use crate::redis::server::ask_master_id;
 use crate::runtime::spawn;
 
-/// Which part of a session a check may take. A lost packet must leave time for another check, and for the return.
+/// A check may take the session timeout divided by this. After a lost packet there must be time left for another check, and for
+/// the holder's return.
 const PATIENCE_PART: u32 = 4;
 
 impl Connector {
-    /// Whether the URL is known to lead to another master than this one. Begins a check of that if one is due.
+    /// Whether the URL is known to lead to another master than `master`. Starts a check in the background if one is due.
     pub(crate) fn is_replaced(
         &self,
         master: &RefusingMaster<'_>,

@@ -1,7 +1,7 @@
 //! Ends connections to servers that are no longer the master, with all locks on them. Only for clients with sentinels.
 //!
-//! The router's pollers bring the news. The system's resolver can block their threads. So the keep-alive
-//! thread watches for sentinels that are silent for too long.
+//! The router's threads ask the sentinels, and report changes. The system's resolver can block those threads, so it is the
+//! keep-alive thread that notices when the sentinels have been silent for too long.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
@@ -16,10 +16,9 @@ use crate::routing::router::SentinelRoutes;
 use crate::routing::{SentinelListener, Target};
 use crate::runtime::{KeepAlive, Task, Timer};
 
-/// How often connections with reservations are looked for, while the sentinels do not vouch for the master.
+/// While the sentinels do not confirm the master, connections with reservations are ended. This is how often to look for them.
 const RECHECK: Duration = Duration::from_millis(100);
 
-/// The monitor of one client.
 pub(super) struct MasterMonitor {
     target: Arc<Target>,
     connections: Mutex<Vec<Weak<Connection>>>,
@@ -33,7 +32,7 @@ pub(super) struct MasterMonitor {
 #[derive(Default)]
 struct Followers {
     locks: Vec<Weak<dyn RequestObserver>>,
-    /// The value that they have been told of.
+    /// The latest lowest `down-after-milliseconds` of the sentinels. The locks are told when it falls.
     down_after: Option<Duration>,
 }
 
@@ -47,7 +46,7 @@ impl MasterMonitor {
         })
     }
 
-    /// Watches a connection.
+    /// Registers a connection, so that it is ended when its server is no longer the master.
     pub(super) fn add(self: &Arc<Self>, connection: &Arc<Connection>) -> Result<()> {
         push_weak(&mut lock(&self.connections), Arc::downgrade(connection));
         self.begin()?;
@@ -103,7 +102,7 @@ impl MasterMonitor {
         lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(at));
     }
 
-    /// Ends the connections that are wrong.
+    /// Ends all open connections for which `is_wrong` returns `true`, and logs `why`.
     fn abort(&self, is_wrong: impl Fn(&Connection) -> bool, why: &str) {
         let mut connections = lock(&self.connections);
         connections.retain(|connection| connection.strong_count() > 0);

@@ -1,22 +1,23 @@
-//! Tells a stale connection from a slow server. A NAT or a load balancer can forget unused connections without a word. The
-//! evidence is a new connection that logs in while an older one still waits for its answer. All times are uptimes.
-//! If an attempt gives up before there is evidence, the older unused connections are replaced on suspicion, at most once in 5 s.
+//! Tells a stale connection from a slow server. A NAT or a load balancer can drop unused connections silently. A connection is
+//! stale if a newer one logs in while it still waits for its reply. A *trial* connection is opened only for that test. If an
+//! attempt gives up before the test ends, the older unused connections are replaced on suspicion, at most once in 5 s. All times
+//! are uptimes.
 
 use std::time::Duration;
 
 /// The time between two trial connections, unless the first has exposed a stale one.
 const TRIAL_SPACING: Duration = Duration::from_secs(5);
-/// How often unused connections are given up without evidence. This and the trials are all that a slow server costs.
+/// The least time between two replacements of unused connections on suspicion. This limits the extra load on a slow server.
 const SUSPICION_SPACING: Duration = Duration::from_secs(5);
-/// How much later than a login an earlier answer may arrive, on top of the time that the login has taken.
+/// After a new connection has logged in, an older one still gets the duration of that login plus this margin for its reply.
 const MARGIN: Duration = Duration::from_millis(20);
 
 /// What the connections of a client have shown of the path to one address.
 #[derive(Default)]
 pub(super) struct NetworkPath {
-    /// Commands from before this time have been overtaken by a login.
+    /// The start of the latest successful login. A command that was sent earlier and still has no reply shows a stale connection.
     overtaken_before: Duration,
-    /// A login that counts when its margin is over.
+    /// A login that will raise `overtaken_before` once the older connections have had their margin.
     pending: Option<Login>,
     next_trial: Duration,
     next_suspicion: Duration,
@@ -49,14 +50,14 @@ impl NetworkPath {
         }
     }
 
-    /// Judges a connection that has received nothing since it has `asked`.
+    /// Judges a connection that sent a command at the uptime `asked`, and has received nothing since.
     pub(super) fn judge(&mut self, asked: Duration, now: Duration) -> Finding {
         self.advance(now);
         if asked < self.overtaken_before {
             (self.stale_before, self.next_trial) = (self.stale_before.max(asked), now);
             return Finding::Stale;
         }
-        // An older login is no evidence, and must not keep out that of a trial.
+        // A login that began before the command proves nothing. Drop it, so that a trial's login can take its place.
         self.pending.take_if(|login| login.begun <= asked && self.next_trial <= now);
         if now < self.next_trial || self.pending.is_some() {
             return Finding::Unknown;
@@ -65,8 +66,8 @@ impl NetworkPath {
         Finding::NeedsTrial
     }
 
-    /// Notes that an attempt has ended before either its answer or the evidence came. The next one may have no more time, so it
-    /// must not take another connection that was unused when this one `asked`.
+    /// Notes that an attempt gave up before it was known whether its connection is stale. The next attempt may be just as short,
+    /// so it must not take a connection that was already unused at the uptime `asked`.
     pub(super) fn suspect(&mut self, asked: Duration, now: Duration) {
         if self.next_suspicion <= now {
             self.stale_before = self.stale_before.max(asked);
@@ -74,7 +75,7 @@ impl NetworkPath {
         }
     }
 
-    /// Whether a connection that was last used at this time probably shares the fate of a stale one.
+    /// Whether the network has probably dropped a connection that was last used at this uptime.
     pub(super) fn has_forgotten(&self, used: Duration) -> bool {
         used < self.stale_before
     }

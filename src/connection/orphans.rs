@@ -21,7 +21,7 @@ use crate::runtime::spawn_when_possible;
 /// The time between two tries.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How long the server has for a try. The time doubles up to the second value, for servers that are far away.
+/// The time limit for one try. It doubles after each failure, up to the second value, for servers that are far away.
 const PATIENCE: Backoff = Backoff::from_millis(250, 2_000);
 
 /// How many entries one connection removes.
@@ -41,7 +41,7 @@ pub(crate) struct Orphans {
 }
 
 struct Queue {
-    /// The slots of the server that its thread has turned to last.
+    /// The cluster slots of the server that the queue's thread works on. New removals in these slots join this queue.
     slots: Vec<RangeInclusive<u16>>,
     waiting: Vec<Removal>,
     patience: Backoff,
@@ -50,7 +50,7 @@ struct Queue {
 struct Removal {
     names: Arc<Names>,
     entry: Orphan,
-    /// When it gives up.
+    /// When to stop trying.
     expires: Instant,
     done: Done,
 }
@@ -129,7 +129,7 @@ impl Orphans {
         }
     }
 
-    /// Takes the first entry of a queue, and others that are at the same server. Also returns the time for them.
+    /// Takes the first removal of a queue, and others for the same server. Also returns the time limit for this try.
     fn next_batch(&self, at: usize) -> Option<(Vec<Removal>, Duration)> {
         let mut queues = lock(&self.queues);
         queues[at].take_if(|queue| queue.waiting.is_empty());
@@ -156,7 +156,7 @@ impl Orphans {
             }
             blocking.send(commands);
             outcomes.replace(batch.iter().map(|_| await_removal(blocking)).collect::<Result<_>>()?);
-            // A refusal can mean that the master is elsewhere.
+            // Pass a refusal on to the connector, which then doubts that this server is still the master.
             outcomes.borrow().iter().try_for_each(Result::clone)
         };
         let via = Via::Background { patience, login: None };

@@ -40,7 +40,8 @@ pub(crate) struct Pool {
     /// Ends connections to servers that are no longer the master. Only with sentinels.
     monitor: Option<Arc<MasterMonitor>>,
     credentials: Arc<Credentials>,
-    /// The pool whose target, credentials and counters these are, if it is another one.
+    /// In a pool from [`sharing`](Self::sharing): the client's main pool, which owns the target, the credentials and the
+    /// counters.
     origin: Option<Arc<Pool>>,
     orphans: Arc<Orphans>,
     list_caches: Arc<ListCaches>,
@@ -86,7 +87,7 @@ impl Pool {
         })
     }
 
-    /// A pool for the same client, whose locks share connections.
+    /// Returns a pool of the same client whose locks share connections. That is this pool, if they already do.
     pub(crate) fn sharing(self: &Arc<Self>) -> Arc<Self> {
         if self.is_shared() {
             return self.clone();
@@ -151,13 +152,13 @@ impl Pool {
 
     /// Notes that a new master pauses until this time. Returns `true` only for the first acquire that meets the pause.
     pub(crate) fn note_pause(&self, until: Instant) -> bool {
-        // Each reply puts the end of one pause a little differently.
+        // The end of a pause is computed from each reply, so it varies a little. Ends this close together are the same pause.
         const SPREAD: Duration = Duration::from_secs(1);
         let known = lock(&self.pause).replace(until);
         known.is_none_or(|known| until > known + SPREAD)
     }
 
-    /// Tells this lock whenever sentinels lower the setting that its session follows.
+    /// Registers a lock that has to be told whenever the sentinels lower `down-after-milliseconds`, on which its timeout depends.
     pub(crate) fn add_follower(&self, follower: Weak<dyn RequestObserver>) {
         if let Some(monitor) = &self.monitor {
             monitor.add_follower(follower);
@@ -239,7 +240,8 @@ impl Pool {
 
     /// Turns the unused connection of an observer into that of a lock. Does not block.
     fn take_over_from_observer(&self, slot: Option<u16>) -> Option<Arc<Connection>> {
-        // Nothing ends an observer's connection at a failover, so it may lead to a former master.
+        // An observer's connection is not closed at a failover, so it may lead to a former master. Use it only if the sentinels
+        // have named the master recently.
         if self.target.router.sentinels(|routes| routes.has_fresh_master(Instant::now()))
             == Some(false)
         {
@@ -263,14 +265,14 @@ impl Pool {
         )
     }
 
-    /// Lets a connection follow the credentials, from this revision on, and end at a failover.
+    /// Registers a connection, so that it gets logins newer than `revision`, and is ended at a failover.
     fn watch(&self, connection: &Arc<Connection>, revision: u32) -> Result<()> {
         self.credentials.add(connection, revision);
         let Some(monitor) = &self.monitor else { return Ok(()) };
         monitor.add(connection).inspect_err(|error| connection.abort(LossReason::Internal, error))
     }
 
-    /// Whether a suspended caller blocks a shared connection that a lock of this kind may use, or any without a kind.
+    /// Whether a suspended thread holds the mutex of a shared connection that a lock of this kind may use. `None` asks about all.
     pub(crate) fn is_blocked(&self, kind: Option<(HoldTimeouts, Usage)>) -> bool {
         self.shared.as_ref().is_some_and(|shared| shared.is_blocked(kind))
     }
@@ -286,8 +288,8 @@ impl Pool {
         self.target.leads_to(slot, connection.address())
     }
 
-    /// Joins on a new connection, which has to be established within `limit`. If all locks share one, another thread
-    /// may have opened it already. A caller that `tries_again` gets no connection to an address at which others keep failing.
+    /// Joins on a new connection, which has to be established within `limit`. If locks share a connection, another thread may
+    /// have opened it already. A caller that `tries_again` fails at once if enough others already try this address in vain.
     pub(crate) fn join_new(
         &self,
         address: &Address,

@@ -6,10 +6,10 @@ use crate::redis::server::IdleBlockingConnection;
 
 pub(super) struct PooledBlockingConnection {
     pub(super) blocking: IdleBlockingConnection,
-    /// The revision of the login that it has used.
+    /// The revision of the login that the connection has used.
     pub(super) login: u32,
-    /// The uptime at the end of its latest question.
+    /// The uptime since which the connection is unused.
     pub(super) since: Duration,
-    /// How long that question has taken.
+    /// How long its latest question took, or its login if it comes from a lock. This estimates how long the next question takes.
     pub(super) took: Duration,
 }

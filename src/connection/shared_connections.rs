@@ -1,5 +1,5 @@
-//! The shared connections of a client: one, or one per master of a cluster. A connection is reaped as a whole, and
-//! announces one time. So locks with other timeouts, or another usage, have other connections.
+//! The shared connections of a client: one, or one per master of a cluster. Waiters reap a connection as a whole, after the one
+//! timeout that its id announces. So locks with other timeouts, or another [`Usage`], need other connections.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,8 +10,8 @@ use crate::base::random::unique_id;
 use crate::connection::session::Usage;
 use crate::protocol::{HoldTimeouts, SharedConnectionId};
 
-/// How many connections with other timeouts stay open to a server when no lock uses them. A program may compute new times
-/// for each lock.
+/// How many older shared connections to a server may stay open without locks. Without a limit, a program that computes new
+/// timeouts for each lock would leave a connection open for each.
 const OTHER_TIMEOUTS: usize = 7;
 
 /// What all locks of a shared connection have in common.
@@ -53,7 +53,8 @@ impl SharedConnections {
         connections.push((timeouts, connection.clone()));
         drop(connections);
         drop(ended);
-        // The keep-alive thread must not wait for a suspended caller. `idle_timeout` closes that connection.
+        // Skip a connection whose mutex a suspended thread holds: this may be the keep-alive thread, which must not wait.
+        // `idle_timeout` closes that connection later.
         outdated
             .iter()
             .filter(|(_, other)| !other.is_blocked())
@@ -61,12 +62,13 @@ impl SharedConnections {
         Ok(connection)
     }
 
-    /// Whether a suspended caller blocks one that a lock of this kind may use, or any without a kind.
+    /// Whether a suspended thread holds the mutex of a connection that a lock of this kind may use. `None` asks about all.
     pub(super) fn is_blocked(&self, kind: Option<Kind>) -> bool {
         let may_use = |other: &Kind| match kind {
             None => true,
             Some(own @ (_, Usage::Plain)) => own == *other,
-            // Its timeouts can follow the sentinels, and it returns with another usage.
+            // A lock with a reservation may use any connection for reservations: the sentinels can change its timeouts, and it
+            // returns with `Usage::Returning`.
             Some(_) => other.1 != Usage::Plain,
         };
         let connections = lock(&self.0).clone();

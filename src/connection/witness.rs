@@ -1,5 +1,5 @@
 //! The witness of an eviction: a connection whose end proves that somebody has the right to `CLIENT KILL`.
-//! It needs a thread for a few seconds. If that cannot start, the operator gets no answer, and the holder keeps its lock.
+//! A witness needs a thread for a few seconds. If none can start, the operator gets no answer, and the holder keeps its lock.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,14 +15,15 @@ use crate::runtime::spawn;
 
 /// How long a witness may take to log in, and how long it then stays open. An operator looks for it about once a second.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// It stays for this many round trips more, which a distant operator needs to list the connections and to end it.
+/// A witness stays open for this many round trips longer. A distant operator needs them to list the connections and end it.
 const OPERATOR_ROUND_TRIPS: u32 = 4;
-/// How long a fault may take to end all connections.
+/// How long to wait after the witness has ended, before checking that the second connection still works. A restart or a proxy may
+/// not end both at the same moment.
 const AFTERMATH: Duration = Duration::from_millis(100);
 
 impl Pool {
-    /// Opens a witness on a thread of its own. Ends the holds if an operator ends it, and
-    /// sends the receipt. Drops `is_open` when the witness has ended.
+    /// Opens a witness on a thread of its own. If an operator ends the witness, this ends the holds and publishes a receipt.
+    /// `is_open` is dropped when the witness has ended.
     pub(crate) fn witness(
         self: &Arc<Self>,
         names: Arc<Names>,
@@ -44,12 +45,12 @@ impl Pool {
         if !self.connector.run(names.slot(), via, &|bystander| is_killed(bystander, &name))? {
             return Ok(());
         }
-        // The witness may be that of an earlier request, for holds that have ended since.
+        // The holds may have ended by themselves while the witness was open. Then nothing was evicted, so send no receipt.
         if eviction.holds.iter().filter(|(observer, attempt)| observer.evict(*attempt)).count() == 0
         {
             return Ok(());
         }
-        // The next request may come as soon as the receipt has arrived.
+        // Allow the next witness before sending the receipt, because the operator may ask again as soon as that arrives.
         drop(is_open);
         self.connector.run(names.slot(), via, &|blocking| {
             let channel = eviction::receipt_channel(names, eviction.connection);
@@ -61,8 +62,8 @@ impl Pool {
     }
 }
 
-/// Whether a witness with this name is ended, and the other connection stays. A restart, or a proxy that is reloaded,
-/// ends both.
+/// Opens a witness with this name, and returns whether `CLIENT KILL` has ended it. That is so only if `bystander` still works
+/// afterwards: a restart of the server or of a proxy ends both.
 fn is_killed(bystander: &mut BlockingConnection, name: &str) -> Result<bool> {
     bystander.round_trip()?;
     let until = Instant::now() + PATIENCE;
@@ -74,10 +75,10 @@ fn is_killed(bystander: &mut BlockingConnection, name: &str) -> Result<bool> {
     Ok(bystander.round_trip().is_ok())
 }
 
-/// Whether the server closes the connection after it has got its name. It subscribes to nothing, so no publisher can
-/// end it by a flood. It is never idle, so the server's `timeout` does not end it.
+/// Names the witness, and returns whether the server closes it in time. The witness subscribes to nothing, so that no publisher
+/// can end it by overflowing its buffer. It keeps sending commands, so that the server's `timeout` does not end it.
 fn is_ended(mut blocking: BlockingConnection, name: &str) -> Result<bool> {
-    // A full server, or one that refuses the login, closes the connection before this answer.
+    // Wait for one reply first. A server that is full or refuses the login closes the connection too, and that is no eviction.
     let round_trip = blocking.round_trip()?;
     blocking.set_deadline(Instant::now() + PATIENCE + round_trip * OPERATOR_ROUND_TRIPS);
     let mut commands = Commands::default();

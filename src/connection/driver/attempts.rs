@@ -1,8 +1,9 @@
 //! What the locks ask of a connection: to add an attempt, to check its hold, and to end it.
 //!
-//! A release first reads the socket, to learn whether the connection has ended. Its own replies wake no thread: they stay unread
-//! until the next acquire, or for 250 ms. They are read at once if the caller waits for them, if the holder came through the line
-//! (a ping is likely to cross its release), or if the release calls the line by a script's hash, which the server may refuse.
+//! A release first reads the socket, to learn whether the connection has ended. The replies to the release wake no thread: they
+//! stay unread until the next acquire, or for 250 ms. They are read at once if the caller waits for them, if the holder came
+//! through the line (a ping is likely to arrive during its release), or if the release calls the line with `EVALSHA`, which may
+//! have to be repeated.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,13 +18,14 @@ use crate::connection::session::{
 use crate::protocol::{Entry, HoldTimeouts, HolderId, Names, Stop};
 use crate::redis::transport::Stream;
 
-/// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
+/// How long the replies to a release may stay unread. This is short, because a ping that arrived just before needs its pong.
 const REST: Duration = Duration::from_millis(250);
-/// How long they can stay unread if no other member counts on an answer.
+/// How long the replies may stay unread after an attempt has stopped without a hold. No other member depends on them then.
 const LONG_REST: Duration = Duration::from_secs(1);
-/// How long a caller may serve a shared connection. One that runs stops by itself before that.
+/// How long a calling thread may serve a shared connection before the keep-alive thread takes over. Unless the calling thread is
+/// suspended, it stops by itself earlier.
 const CALLERS_TURN: Duration = Duration::from_millis(40);
-/// The most calls whose commands one write carries.
+/// How many calls in a row may leave their commands for the next call to write.
 const CALLS_IN_A_WRITE: u8 = 16;
 
 impl Connection {
@@ -38,10 +40,11 @@ impl Connection {
         core
     }
 
-    /// Writes the commands, or leaves that to a thread that is about to write its own. Returns `false` in that case.
+    /// Writes the queued commands. If another thread is about to write its own, leaves them to that thread and returns `false`.
     fn write_or_pass(&self, core: &mut Core, now: Instant) -> bool {
         core.session.uncork();
-        // A process may end right after its release. That frees a subscription, but not a reservation.
+        // With reservations, always write at once. The process may exit right after its release, which would end its
+        // subscriptions but leave the reservation behind.
         let passes = self.writers.load(Ordering::SeqCst) > 0
             && core.put_off < CALLS_IN_A_WRITE
             && core.session.is_open()
@@ -53,8 +56,8 @@ impl Connection {
         !passes
     }
 
-    /// Adds a membership and lets it join. Fails without an effect if the connection has ended or was unused for too long,
-    /// or if the server has not confirmed an earlier leave. The connection then retires.
+    /// Adds a membership and lets it join. Fails without sending anything if the connection has ended, was unused for too long,
+    /// or still waits for the server to confirm an earlier leave. After a failure the connection takes no more locks.
     pub(crate) fn add(self: &Arc<Self>, membership: Box<Membership>) -> Result<Reader> {
         let mut core = self.lock_to_write();
         let now = core.now();
@@ -66,7 +69,7 @@ impl Connection {
         });
         let has_written = self.write_or_pass(&mut core, now);
         if let Ok(Some(reused_at)) = added {
-            // With RESP2 the server owes no reply until the write, so there would be no silence to doubt.
+            // Write now, because `begin_doubt` times an owed reply, and with RESP2 none is owed before the write.
             if !has_written {
                 core.session.write(now);
             }
@@ -90,7 +93,7 @@ impl Connection {
             core.watch_caller();
         }
         if polled.is_some() {
-            // After a failure, the keep-alive thread may look at the connection meanwhile, which does no harm.
+            // If this fails, the keep-alive thread may wake up for the connection needlessly, which does no harm.
             let _ = self.keep_alive.disarm(self.key, &self.sockets);
         }
         Ok(Reader::Caller(self.clone()))
@@ -101,7 +104,6 @@ impl Connection {
         self.lock().session.progressed_at(names, attempt)
     }
 
-    /// What is known of writers that wait for a held lock.
     pub(crate) fn writer_sign(&self, names: &Names) -> Option<WriterSign> {
         self.lock().session.writer_sign(names, Instant::now())
     }
@@ -136,17 +138,16 @@ impl Connection {
         self.send(|session, now| session.verify(names, now));
     }
 
-    /// Asks the server for a full list, for the cache.
     pub(in crate::connection) fn fetch_full_list(&self) {
         self.send(Session::fetch_full_list);
     }
 
-    /// Sends a question beside the protocol of the locks.
+    /// Sends a question of a semaphore or of a holding reader. See `session/inquiries.rs`.
     pub(crate) fn inquire(&self, inquiry: Inquiry) {
         self.send(|session, now| session.inquire(inquiry, now));
     }
 
-    /// Lets the hold of this attempt go by shorter times.
+    /// Changes the hold of this attempt to these shorter timeouts.
     pub(crate) fn shorten(&self, names: &Names, attempt: AttemptId, timeouts: HoldTimeouts) {
         self.send(|session, now| session.shorten(names, attempt, timeouts, now));
     }
@@ -161,12 +162,10 @@ impl Connection {
         self.send(|session, now| session.remove_period(names, attempt, sender, now));
     }
 
-    /// The reservation of the hold of this attempt.
     pub(crate) fn entry_of(&self, names: &Names, attempt: AttemptId) -> Option<Entry> {
         self.lock().session.entry_of(names, attempt)
     }
 
-    /// Releases a held lock.
     pub(crate) fn release(&self, names: &Names, attempt: AttemptId, ask: Ask) -> Stopped {
         let mut core = self.lock_to_write();
         let now = core.now();
@@ -179,7 +178,7 @@ impl Connection {
         if !self.write_or_pass(&mut core, now) {
             return stopped;
         }
-        // All other releases are rare, or somebody waits for their end.
+        // Leave the replies unread only after an ordinary release. The other cases are rare, or somebody waits for their replies.
         if stopped != Stopped::Held || !core.session.has_sent_all() {
             core.rest = Rest::No;
         }
@@ -187,7 +186,7 @@ impl Connection {
         stopped
     }
 
-    /// Ends a hold that is lost, or a return that is not wanted any more.
+    /// Ends a hold that is lost, or a return that is no longer wanted. The reservation stays on the server until it expires.
     pub(crate) fn desert(&self, names: &Names, attempt: AttemptId) {
         let mut core = self.lock();
         let now = core.now();
@@ -210,7 +209,7 @@ impl Connection {
         core.drop_answered_doubt();
         self.suspect_path(&core);
         let stopped = core.session.stop(names, attempt, stop, Instant::now);
-        // A process that is about to end may wait for the removal of a reservation.
+        // With reservations, read the replies at once: a process that is about to exit may be waiting until its entry is removed.
         if !core.session.is_shared()
             && core.session.has_no_locks()
             && !core.session.may_reserve()

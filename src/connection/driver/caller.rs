@@ -1,7 +1,7 @@
 //! A thread that waits in an acquire serves its connection itself.
 //!
-//! On a shared connection one caller reads the answers to all joins, so the others take the mutex only to join and to release.
-//! The keep-alive thread takes over after the first answer, or after 40 ms if that caller is suspended.
+//! On a shared connection one calling thread reads the replies for all locks, so the others take the mutex only to join and to
+//! release. The keep-alive thread takes over when that thread's join is answered, or after 40 ms if that thread is suspended.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,11 +14,9 @@ use crate::runtime::Waker;
 
 /// An acquire whose thread can serve the connection while it waits.
 pub(crate) trait Waiter {
-    /// The names of its lock.
     fn names(&self) -> &Names;
-    /// The current attempt.
     fn attempt(&self) -> AttemptId;
-    /// Whether the thread has to act on a change.
+    /// Whether the state of the lock has changed, so that the thread has to stop serving and act on it.
     fn has_news(&self) -> bool;
     /// Sets the waker that wakes the thread when something changes.
     fn set_waker(&self, waker: &Arc<Waker>);
@@ -38,7 +36,7 @@ pub(crate) enum Reader {
 pub(crate) enum Service {
     /// Until the server has answered the join, or until this time.
     Join(Instant),
-    /// Until something changes, or until `until`. On a shared connection, or without a waker, the same as
+    /// Until the state of the lock changes, or until `until`. On a shared connection, or if no waker can be made, this acts like
     /// `Join(join_by)`.
     Wait { join_by: Instant, until: Option<Instant> },
 }

@@ -1,8 +1,8 @@
 //! A [`Session`] with its sockets and its mutex, and with a thread that serves it.
 //!
-//! The keep-alive thread serves it ([`polling`]), or a thread that waits in an acquire on this connection ([`caller`]).
-//! The second way saves a thread switch between the grant and the return of the acquire. The calls of the locks are in
-//! [`attempts`].
+//! Either the keep-alive thread serves the connection ([`polling`]), or a thread that waits in an acquire on it does
+//! ([`caller`]). The second way saves a thread switch between the grant and the return of the acquire. The calls of the locks are
+//! in [`attempts`].
 
 mod attempts;
 pub(super) mod caller;
@@ -35,25 +35,23 @@ pub(crate) struct Connection {
     key: usize,
     keep_alive: Arc<KeepAlive>,
     sockets: Sockets,
-    /// The address of the server.
     address: Address,
     peer: Arc<dyn Peer>,
-    /// The uptime at which it began to connect.
+    /// The uptime at which connecting began.
     opened: Duration,
-    /// The confirmed time of the session.
+    /// The latest uptime at which the connection certainly worked. Holders compute their deadline from it, without the mutex.
     confirmed: Arc<AtomicUptime>,
-    /// The counters of the client.
     counters: Arc<Counters>,
-    /// How long it stays open without a lock. Zero for no limit.
+    /// How long the connection stays open without a lock. Zero for no limit.
     idle_timeout: Duration,
     /// How many threads wait for the mutex in order to join or to release.
     writers: AtomicUsize,
-    /// `false` after its end, if it has refused a lock, or if a socket has an old login that it cannot renew.
-    /// Each acquire asks, so this needs no mutex.
+    /// `false` once the connection has ended, has refused a lock, or has a socket whose old login cannot be renewed. Every
+    /// acquire reads this, so it is kept outside the mutex.
     takes_locks: AtomicBool,
     /// Whether the keep-alive thread has waited in vain for the present owner of the mutex.
     was_blocked: AtomicBool,
-    /// Whether it has therefore stopped watching the connection.
+    /// Whether the keep-alive thread has stopped watching the sockets and the timer, because it could not get the mutex.
     is_put_off: AtomicBool,
     core: Mutex<Core>,
 }
@@ -67,7 +65,7 @@ pub(super) struct Destination {
     pub(super) peer: Arc<dyn Peer>,
 }
 
-/// How a connection has begun. [`Connection`] and [`Core`] explain the fields.
+/// The initial values of a new connection. [`Connection`] and [`Core`] explain the fields.
 struct Opening {
     sockets: Sockets,
     uptime: Duration,
@@ -79,11 +77,13 @@ struct Opening {
 /// The server at one address, as all connections of a client see it.
 pub(super) trait Peer: Send + Sync {
     fn path(&self) -> &Mutex<NetworkPath>;
-    /// Opens a connection that only logs in.
+    /// Opens a trial connection, which only logs in. Its success shows that a silent older connection is stale, and not just
+    /// slow.
     fn open_trial(self: Arc<Self>);
 }
 
-/// Nothing has arrived since a lock has taken the unused connection. So no lock is held on it.
+/// A lock has reused an idle connection, and nothing has arrived since. The network may have dropped the connection. Ending it
+/// loses no lock, because none can have been granted yet.
 struct Doubt {
     /// The uptime at which the lock has sent its join.
     asked: Duration,
@@ -99,21 +99,22 @@ struct Core {
     /// suspend that caller, and the other locks would be lost.
     take_over_at: Option<Instant>,
     rest: Rest,
-    /// The revision of the login that it has sent last.
+    /// The revision of the latest login that was sent on the connection.
     login: u32,
     /// How long it took to connect and to log in. `None` until that has succeeded.
     login_time: Option<Duration>,
     doubt: Option<Doubt>,
-    /// How many facts the client knew about the server at the beginning. A login that lacks one fails at a healthy server.
+    /// How much the client had learned about the server when connecting began, for example that it needs RESP2. If it has learned
+    /// more since, a failed login does not count as an outage of the server.
     learned: u8,
     /// Whether to close the connection as soon as no lock uses it.
     retired: bool,
     /// How many calls in a row have left their write to the next one.
     put_off: u8,
-    /// When it became idle after its last lock.
+    /// When the connection became idle after its last lock.
     idle_since: Option<Instant>,
     server: Arc<Server>,
-    /// The answers of the sentinels, from the first lock with a reservation on, and the address of the server.
+    /// The router that has the sentinels' answers, and the server's address. Set when the first lock with a reservation joins.
     votes: Option<(Arc<SharedRouter>, Address)>,
 }
 
@@ -123,10 +124,10 @@ impl Core {
         self.timer.bring_forward(self.take_over_at);
     }
 
-    /// Returns the present time, and tells the session if the machine was suspended, and what the sentinels say. Called after
-    /// each wait.
+    /// Returns the current time. Also gives the session the uptime, which shows a suspend of the machine, and the sentinels'
+    /// latest answers. Call this after each wait.
     fn now(&mut self) -> Instant {
-        // In this order, the session's clock is never ahead.
+        // Read the uptime first, so that the session's clock is never ahead of the real uptime.
         let (uptime, now) = (uptime(), Instant::now());
         self.session.note_uptime(now, uptime);
         if let Some((router, address)) = &self.votes {
@@ -137,25 +138,24 @@ impl Core {
     }
 }
 
-/// The time without polling. It saves system calls and thread switches if a program acquires and releases all the time.
-/// The next acquire reads what has arrived, or the keep-alive thread at the end of this time.
+/// Whether polling of the connection is paused. A pause saves system calls and thread switches if a program acquires and releases
+/// in a loop. What arrives meanwhile is read by the next acquire, or by the keep-alive thread when the pause ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rest {
     No,
-    /// The server owes only answers that nobody waits for, to the end of the last acquire. They can stay unread for this
-    /// time.
+    /// The server owes only the replies to the last leave, for which nobody waits. They may stay unread for this long.
     Released(Duration),
 }
 
 /// The thread that serves a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ServedBy {
-    /// The keep-alive thread. It polls the sockets for reading, and each for writing if its value is `true`. `None` if
-    /// it does not poll them.
+    /// The keep-alive thread. `None` while it does not poll the sockets. Otherwise it polls both for reading, and each for
+    /// writing where the array has `true`.
     KeepAlive(Option<[bool; 2]>),
     /// The thread that waits for this attempt.
     Caller(AttemptId),
-    /// None: the connection has ended, and the keep-alive thread has removed its sockets.
+    /// The connection has ended, and its sockets are no longer polled.
     Nobody,
 }
 
@@ -227,14 +227,15 @@ impl Connection {
         .connected_in(limit);
         session.note_uptime(now, uptime);
         if let Some(id) = shared_as {
-            // Sets and semaphores share connections also for users who have no rule for that channel.
+            // Sets and semaphores share connections even without the option `shared_connection`. Their user may have no ACL rule
+            // for the connection's own channel, so only the option subscribes to it.
             session = session.shared(id, options.shared_connection, now);
         }
         let opening = Opening { sockets, uptime, learned, login, login_time: None };
         Self::of_session(keep_alive, to, session, opening, options, counters)
     }
 
-    /// Takes over the unused connection of an observer. The time of its last use stands in for that of its login.
+    /// Takes over the unused connection of an observer. The duration of its last question serves as the duration of its login.
     pub(super) fn adopt(
         keep_alive: &Arc<KeepAlive>,
         to: Destination,
@@ -295,17 +296,16 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Lets claims on this connection count only while the sentinels name its server.
+    /// Makes claims on this connection count only while the sentinels name its server as the master.
     pub(super) fn go_by(&self, router: &Arc<SharedRouter>) {
         self.lock().votes.get_or_insert_with(|| (router.clone(), self.address.clone()));
     }
 
-    /// The address of the server.
     pub(crate) fn address(&self) -> &Address {
         &self.address
     }
 
-    /// The confirmed time of the session.
+    /// The latest uptime at which the connection certainly worked.
     pub(crate) fn confirmed(&self) -> &Arc<AtomicUptime> {
         &self.confirmed
     }
@@ -325,7 +325,8 @@ impl Connection {
         self.takes_locks.load(Ordering::Acquire)
     }
 
-    /// Sends the client's current login. With RESP2 only one of the two sockets can, so the connection retires.
+    /// Sends the client's current login. With RESP2 only one of the two sockets can log in again, so the connection then takes no
+    /// more locks.
     pub(super) fn log_in_again(&self) {
         let mut core = self.lock();
         let now = core.now();
@@ -345,7 +346,6 @@ impl Connection {
         self.lock().login_time.is_some()
     }
 
-    /// The id of a shared connection.
     pub(crate) fn shared_id(&self) -> Option<SharedConnectionId> {
         self.lock().session.shared_id()
     }
@@ -364,14 +364,14 @@ impl Connection {
         self.update(&mut core);
     }
 
-    /// Closes the sockets of a connection that has ended, because its holder does not need them any more.
+    /// Closes the sockets that an ended connection has kept open for a holder's grace, when the holder no longer needs them.
     pub(crate) fn stop_lingering(&self) {
         let mut core = self.lock();
         core.session.stop_lingering();
         self.update(&mut core);
     }
 
-    /// Whether its locks have reservations.
+    /// Whether the connection has locks, and they use reservations.
     pub(super) fn is_reserving(&self) -> bool {
         self.lock().session.is_reserving()
     }

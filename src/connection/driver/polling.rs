@@ -19,8 +19,8 @@ impl Connection {
         registered.inspect_err(|error| self.abort(LossReason::Internal, error))
     }
 
-    /// Tells the keep-alive thread which sockets and timers to wait for. It does not poll a connection without locks
-    /// and without owed answers that somebody waits for. The next lock finds out whether such a connection is still open.
+    /// Tells the keep-alive thread which sockets and timers to wait for. A connection without locks is not polled, unless
+    /// somebody waits for a reply on it. The next lock finds out whether such a connection is still open.
     pub(super) fn update(&self, core: &mut Core) {
         self.update_by(core, Timer::bring_forward);
     }
@@ -67,14 +67,13 @@ impl Connection {
         set_timer(&mut core.timer, due);
     }
 
-    /// When a connection that is idle now has to close.
+    /// When an idle connection has to close because of `idle_timeout`.
     fn idle_until(&self, core: &mut Core) -> Option<Instant> {
         let since = *core.idle_since.get_or_insert_with(Instant::now);
         (!self.idle_timeout.is_zero()).then(|| since + self.idle_timeout)
     }
 
-    /// Stops polling for this time before or after a lock leaves, because the server's answers would wake the keep-alive
-    /// thread.
+    /// Pauses polling for `span` around a lock's leave, so that the server's replies do not wake the keep-alive thread.
     pub(super) fn rest(&self, core: &mut Core, span: Duration) {
         if let ServedBy::KeepAlive(Some(_)) = core.served_by
             && self.keep_alive.disarm(self.key, &self.sockets).is_ok()
@@ -112,7 +111,7 @@ impl Task for Connection {
         if let ServedBy::Caller(_) = core.served_by {
             let take_over_at = core.take_over_at;
             if take_over_at.is_none_or(|at| Instant::now() < at) {
-                // The calling thread watches the timers too.
+                // The calling thread runs the session's timers itself. Wake up only to take over from it.
                 return core.timer.set(take_over_at);
             }
             core.served_by = ServedBy::KeepAlive(None);

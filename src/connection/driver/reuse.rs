@@ -12,13 +12,15 @@ use crate::redis::server::IdleBlockingConnection;
 use crate::redis::transport::await_any;
 use crate::runtime::uptime;
 
-/// The least and the most time after which a first answer is late. It grows with the time that the login has taken.
+/// The shortest and the longest wait for the first reply on a reused connection, before it is checked for staleness. Within these
+/// limits, the wait grows with the time that the login took.
 const LATE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
-/// For how much longer than a login an attempt has to wait in vain before its end casts doubt on other connections.
+/// An attempt that gives up makes other idle connections suspect only if it has waited this much longer than a login takes.
 const SUSPICIOUS: Duration = Duration::from_millis(20);
 
 impl Connection {
-    /// Returns the uptime if the next lock reuses a connection that no other lock has. Fails if that is not worth a try.
+    /// Prepares the connection for the next lock. Returns the uptime if the lock reuses an idle connection, and `None` if the
+    /// connection is new or in use. Fails if it was idle for so long that it has probably been dropped.
     pub(super) fn begin_reuse(&self, core: &mut Core) -> Result<Option<Duration>> {
         let (session, now) = (&mut core.session, uptime());
         if !session.is_logged_in() {
@@ -38,8 +40,8 @@ impl Connection {
         Ok(Some(now))
     }
 
-    /// Hands an unused connection over to an observer. It waits for the answers to the last release for as long as its login
-    /// has taken, which a new connection would need too, but not beyond `until`.
+    /// Hands an unused connection over to an observer. Waits for the replies to the last release about as long as the login took,
+    /// because a new connection would cost that much too, but not beyond `until`.
     pub(in crate::connection) fn hand_over(
         &self,
         until: Instant,
@@ -62,12 +64,13 @@ impl Connection {
                 return None;
             }
             drop(core);
-            // The keep-alive thread may read the answers first.
+            // Wait only briefly: the keep-alive thread may read the replies first, and then nothing would end this wait.
             await_any(&self.sockets, [false; 2], None, Some(left.min(Duration::from_millis(1))));
         }
     }
 
-    /// Called when an attempt gives up. If its reused connection is still silent, the next one passes over those as old.
+    /// Called when an attempt gives up. If its reused connection is still silent, the other connections that were idle then are
+    /// not used again. Otherwise each short attempt could fail on another dropped connection.
     pub(super) fn suspect_path(&self, core: &Core) {
         let (Some(doubt), Some(login)) = (&core.doubt, core.login_time) else { return };
         let now = uptime();
@@ -76,8 +79,8 @@ impl Connection {
         }
     }
 
-    /// Ends a reused connection that has proved stale. Its acquires then go on with another one. `now` has to be from before
-    /// the latest read, because this thread may have stood still since.
+    /// Ends a reused connection that has proved stale, so that its acquires go on with another one. `now` has to be from before
+    /// the latest read: if this thread was suspended since, unread replies would count as silence.
     pub(super) fn resolve_doubt(&self, core: &mut Core, now: Instant) {
         if core.session.why_ended().is_some_and(|error| error.status() == Status::Unresponsive) {
             self.suspect_path(core);
@@ -103,7 +106,7 @@ impl Connection {
 }
 
 impl Core {
-    /// Begins to wait for the first answer after the reuse at the uptime `asked`.
+    /// Begins to time the first reply on a connection that a lock has reused at the uptime `asked`.
     pub(super) fn begin_doubt(&mut self, asked: Duration, now: Instant) {
         self.drop_answered_doubt();
         if let (Some(silent_since), Some(login)) = (self.session.silent_since(), self.login_time) {
@@ -116,7 +119,7 @@ impl Core {
         self.doubt.take_if(|doubt| self.session.silent_since() != Some(doubt.silent_since));
     }
 
-    /// When [`Connection::resolve_doubt`] is due.
+    /// When [`Connection::resolve_doubt`] has to be called next.
     pub(super) fn next_look(&self) -> Option<Instant> {
         self.doubt.as_ref().map(|doubt| doubt.next_look)
     }

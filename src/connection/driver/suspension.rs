@@ -27,7 +27,8 @@ impl Connection {
         };
         let mut core = Guard::new(core);
         if self.is_put_off.swap(false, Ordering::Relaxed) {
-            // The thread has stopped watching the timer and the sockets, and could not note that here.
+            // While it could not get the mutex, the keep-alive thread stopped watching the timer and the sockets. Record that, so
+            // that the next update sets them again.
             core.timer.set(None);
             if let ServedBy::KeepAlive(polled) = &mut core.served_by {
                 *polled = None;
@@ -36,7 +37,8 @@ impl Connection {
         Some(core)
     }
 
-    /// Waits only once for each suspension, because a thousand acquires may ask.
+    /// Locks the mutex, or returns `None` if its owner seems suspended. Only the first call during a suspension waits, because a
+    /// thousand acquires may ask in a row.
     fn lock_unless_blocked(&self) -> Option<MutexGuard<'_, Core>> {
         let was_blocked = self.was_blocked.load(Ordering::Relaxed);
         let core =

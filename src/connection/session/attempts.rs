@@ -38,7 +38,7 @@ impl<T: Transport> Session<T> {
         now: Instant,
         clock: impl Fn() -> Instant,
     ) -> Result<()> {
-        // Another thread waits for the answers that a shared connection owes. They say nothing about a new lock.
+        // Skip the read if a shared connection owes replies: another thread reads them, and they do not concern a new lock.
         let is_read = self.is_shared() && self.owed_since().is_some();
         if !is_read || self.channels.get(membership.names()).is_some() {
             self.read(now, &clock);
@@ -46,14 +46,16 @@ impl<T: Transport> Session<T> {
         let stream = self.stream.as_ref().map_err(Clone::clone)?;
         let is_slow = |since| now.saturating_duration_since(since) > SLOW_LEAVE;
         let is_late = stream.owed_since().is_some_and(is_slow);
-        // A shared connection cannot be replaced by a better one.
+        // Only an unshared connection is refused for being slow. A shared one has no replacement.
         if !self.is_shared() && (is_late || stream.confirmation.is_reapable()) {
             return Err(self.unresponsive());
         }
         if let Some(why) = self.leftovers.refusal_of(membership.names()).cloned() {
-            // The lock moves to a new connection, and the holds stay on this one.
+            // The server has refused this lock's last leave here, so the lock needs a new connection. Other holds stay on this
+            // one.
             self.is_superseded = true;
-            // A later end could leave the ping of the new attempt unanswered.
+            // End the connection now, if nothing else uses it. If it ended later, the new attempt could count its leftover member
+            // and get no pong from it.
             self.end_if_superseded();
             return Err(why);
         }
@@ -85,19 +87,18 @@ impl<T: Transport> Session<T> {
         self.channels.get(names)?.phase_of(attempt)
     }
 
-    /// When the server last showed progress towards the first join of an attempt. Later answers say nothing about the
-    /// other members.
+    /// When the server last showed progress towards the first join of an attempt. Once the join is answered, replies to other
+    /// commands do not count, because the attempt then waits for other members.
     pub(crate) fn progressed_at(&self, names: &Names, attempt: AttemptId) -> Option<Instant> {
         let joined = self.channels.get(names)?.joined(attempt);
         joined.or_else(|| self.stream.as_ref().ok().map(RespStream::stepped))
     }
 
-    /// Whether the lock is so busy that a ping is likely to cross its release.
+    /// Whether the holder came through the line. The lock is then so busy that a ping is likely to arrive during the release.
     pub(crate) fn is_busy(&self, names: &Names) -> bool {
         self.channels.get(names).and_then(|it| it.follower()).is_some_and(Membership::has_ticket)
     }
 
-    /// What is known of writers that wait for a held lock.
     pub(crate) fn writer_sign(&self, names: &Names, now: Instant) -> Option<WriterSign> {
         self.channels.get(names)?.writer_sign(now)
     }
@@ -108,7 +109,7 @@ impl<T: Transport> Session<T> {
         self.write(now);
     }
 
-    /// Lets the hold of this attempt go by shorter times.
+    /// Changes the hold of this attempt to these shorter timeouts.
     pub(crate) fn shorten(
         &mut self,
         names: &Names,
@@ -123,7 +124,6 @@ impl<T: Transport> Session<T> {
         self.write(now);
     }
 
-    /// Releases a held lock.
     pub(crate) fn release(
         &mut self,
         names: &Names,
@@ -176,7 +176,8 @@ impl<T: Transport> Session<T> {
         clock: impl Fn() -> Instant,
     ) -> Stopped {
         let left = self.change(names, now, |channel, cx, ended| {
-            // If the join is on its way, a probe may count it. So the connection has to stay and to answer.
+            // Once the join is on its way, other members may count this one and wait for its pong. So the connection has to stay
+            // open.
             let may_be_counted =
                 cx.stream.is_logged_in() || cx.stream.is_connected() && cx.stream.has_sent_all();
             (channel.stop(attempt, stop, cx, ended), may_be_counted)

@@ -1,5 +1,5 @@
-//! The locks at which a client has just met contention. Most programs make a new lock object for each acquire, which would have
-//! to find that out anew. All times are uptimes.
+//! Remembers the locks at which a client has recently met contention. Most programs make a new lock object for each acquire,
+//! which would otherwise spend round trips to find that out again. All times are uptimes.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use super::events::RequestEvent;
 
 /// How many locks are remembered at most. A wrong answer costs only round trips.
 const PLACES: usize = 32;
-/// The bits of a mark that have the time, in eighths of a second. The others have a hash of the lock channel.
+/// A *mark* is one `u64`. These bits hold its time, in eighths of a second. The others hold a hash of the lock channel.
 const TIME: u64 = 0xffff_ffff;
 /// For how many eighths of a second a mark counts. After that, one acquire joins the lock channel to look again.
 const REMEMBERED: u64 = 16;
@@ -17,13 +17,13 @@ const REMEMBERED: u64 = 16;
 /// What the recent acquires of one lock have met.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contention<T = bool> {
-    /// One has found a line.
+    /// An acquire has found waiters in the line.
     pub line: T,
-    /// One that did not wait has found several members.
+    /// An acquire that does not wait has found several members.
     pub crowd: T,
 }
 
-/// The table of one client.
+/// A client's record of recent contention, as a small hash table.
 #[derive(Default)]
 pub struct BusyLocks([Contention<AtomicU64>; PLACES]);
 
@@ -41,7 +41,7 @@ impl BusyLocks {
         }
     }
 
-    /// Sets a mark, or removes it without a time.
+    /// Sets a lock's mark to the time `at`. With `None`, removes the mark, unless it belongs to another lock.
     fn mark(
         &self,
         channel: &str,
@@ -55,7 +55,7 @@ impl BusyLocks {
         }
     }
 
-    /// What the next acquire has to expect. It reads the clock only for a lock with a mark.
+    /// The contention that the next acquire of this lock should expect. `clock` is called only for a lock with a mark.
     pub fn contention(&self, channel: &str, clock: impl Fn() -> Duration) -> Contention {
         let (place, hash) = self.find(channel);
         let counts = |mark: &AtomicU64| {

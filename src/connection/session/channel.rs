@@ -30,17 +30,18 @@ use crate::redis::transport::Transport;
 /// The state of an attempt at the moment when it was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stopped {
-    /// It was joining: the server had not answered yet.
+    /// The attempt was joining: the server had not answered yet.
     Joining,
-    /// It had joined, but a reply that decides whether it has to wait was missing: to its ping, claim, key check or token.
+    /// The attempt had joined, but did not know yet whether it had to wait. The reply to a ping, claim, key check or token was
+    /// missing.
     Undecided,
-    /// It was waiting.
+    /// The attempt was waiting for another member or an entry.
     Waiting,
-    /// It held the lock.
+    /// The attempt held the lock.
     Held,
-    /// It held the lock, as far as the client knows. The server's answer will prove or disprove it.
+    /// The attempt held the lock, as far as the client knows. The server's answer will prove or disprove that.
     Unproven,
-    /// It had already ended.
+    /// The attempt had already ended.
     Ended,
 }
 
@@ -51,22 +52,22 @@ impl Stopped {
     }
 }
 
-/// One lock on one connection.
+/// The memberships and requests of one lock on one connection.
 pub(super) struct ChannelState {
     names: Arc<Names>,
     /// All memberships but the last are leaving. They are boxed to save memory: a connection can have many channels,
     /// and most have one membership.
     memberships: VecDeque<Box<Membership>>,
-    /// Further readers that hold by the last membership.
+    /// Further readers of this process that share the last membership, and hold the lock through it.
     readers: Vec<Request>,
-    /// Released requests whose membership continues. The server has yet to confirm that they held the lock until that
-    /// time.
+    /// Released requests whose membership goes on for another request, each with the time of its release. They end when the
+    /// server answers a command from that time or later.
     released: Vec<(Time, Request)>,
     /// Memberships that wait for their turn to join.
     waiting: VecDeque<Box<Membership>>,
-    /// Whether the first of them are readers that do not know yet whether they have to wait for the lock.
+    /// Whether `waiting` begins with readers that do not know yet whether they have to wait for the lock.
     has_undecided: bool,
-    /// Whether some of them learn their places only with the verdict on the last membership's claim.
+    /// Whether some requests in `waiting` are told their places only after the server has answered the last membership's claim.
     awaits_verdict: bool,
     /// The time at which the session's timers list this channel.
     pub(super) timer: Option<Instant>,
@@ -106,7 +107,7 @@ impl ChannelState {
     }
 
     fn position(&self, attempt: AttemptId) -> Option<usize> {
-        // A holder that returns has the same attempt as before.
+        // Search from the back: a holder that returns keeps its attempt id, so an earlier membership can have the same one.
         self.memberships.iter().rposition(|membership| membership.attempt() == attempt)
     }
 
@@ -135,7 +136,6 @@ impl ChannelState {
         self.follower()?.writer_sign(now)
     }
 
-    /// When the next timer is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let last = self.memberships.back()?;
         let readers = if last.usage() == Usage::Plain { &[] } else { &self.readers[..] };
@@ -143,7 +143,7 @@ impl ChannelState {
         own.into_iter().chain(readers.iter().map(|reader| reader.timer)).flatten().min()
     }
 
-    /// Runs the timers of the holds, and lets go of those that have failed while their connection goes on.
+    /// Runs the timers of the holds. Removes the requests whose holds have failed, where the connection stays open after that.
     pub(super) fn run_timers<T: Transport>(&mut self, cx: &mut Context<T>, ended: &mut Ended) {
         let Some(last) = self.memberships.back_mut() else { return };
         last.run_timers(None, cx);
@@ -211,7 +211,7 @@ impl ChannelState {
         }
     }
 
-    /// Whether the result of the last membership will also be that of the first readers that wait for it.
+    /// Whether the last membership is a reader that does not know yet if it has to wait. Readers right after it share its result.
     fn follows_undecided(&self) -> bool {
         self.memberships.back().is_some_and(|last| last.is_undecided_reader())
     }
@@ -221,7 +221,8 @@ impl ChannelState {
         self.waiting.iter().map(|next| &**next).take_while(|next| next.wants() == Mode::Shared)
     }
 
-    /// Tells the requests that wait for the last membership what has become known of their places, of a pause, and of a join.
+    /// Passes news of the last membership on to the requests that wait for it: why it waits, that it has joined, their places in
+    /// the queue, and a pause.
     pub(super) fn place_waiting(&mut self, now: Instant) {
         let Some(last) = self.memberships.back_mut() else { return };
         if let Some(next) = self.waiting.front() {
@@ -261,7 +262,7 @@ impl ChannelState {
         }
     }
 
-    /// Grants the lock to the next readers, if a reader holds it. They hold by that reader's membership.
+    /// Grants the lock to the next waiting readers, if a reader holds it. They share that reader's membership.
     fn admit_readers<T: Transport>(&mut self, cx: &mut Context<T>) {
         let Some(holder) = self.memberships.back_mut().filter(|last| last.request.hold.is_held())
         else {
@@ -342,7 +343,8 @@ impl ChannelState {
             }
             Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
         };
-        // A join that has timed out shows a slow server, and no silent member.
+        // Keep a reap scan going for the next request, unless this one timed out before it had to wait: that shows a slow server,
+        // not a silent member.
         let is_scan_wanted =
             self.next_wants_same_mode() && (stop == Stop::Cancel || stopped == Stopped::Waiting);
         let successor = self.take_successor();
@@ -355,7 +357,8 @@ impl ChannelState {
             None if membership.withdraw(cx.stream) => {
                 ended.extend(self.memberships.remove(at).map(|unsent| unsent.into_request()));
             }
-            // Under overload each request comes first just before it gives up, so none has the time to reap a silent member.
+            // Finish the reap scan without this request. Under overload each request gets its turn just before its timeout, so
+            // none of them would have the time to reap a silent member.
             None if is_scan_wanted && membership.abandon(cx) => {}
             None => membership.handle(Input::Stop(stop), cx),
         }
@@ -417,7 +420,8 @@ impl ChannelState {
         cx: &mut Context<T>,
         ended: &mut Ended,
     ) {
-        // If the connection ends before the server has removed a reservation, another one has to do that.
+        // Keep a request with a reservation until the server has answered. If the connection ends first, the request has to
+        // report that, so that another connection removes the entry.
         let waits = asks && request.hold.is_releasing() || request.hold.may_have_entry();
         match self.memberships.back().filter(|_| waits) {
             Some(membership) => {
@@ -439,9 +443,9 @@ impl ChannelState {
         }
     }
 
-    /// Removes and returns the request that can take over from a holder that leaves, without a message to other
-    /// members: another reader that holds by the same membership, or the next request, if no member of another process
-    /// comes first.
+    /// Removes and returns the request that can take over the membership of a holder that leaves, without a message to other
+    /// members. That is another reader that shares the membership, or else the next waiting request, if no member of another
+    /// process comes first.
     fn take_successor(&mut self) -> Option<Request> {
         let holder = self.memberships.back()?;
         if holder.phase() != Phase::Held {
@@ -509,8 +513,8 @@ impl ChannelState {
         self.admit_next(cx);
     }
 
-    /// Handles a message. A leave and the next join are in the same stream. So until the server confirms the leave, all
-    /// messages are for the membership that leaves.
+    /// Handles a message. An old membership's leave and the next one's join travel on the same stream. So until the server
+    /// confirms the leave, all messages are for the old membership, which is the first.
     pub(super) fn received<T: Transport>(
         &mut self,
         (channel, payload): (&[u8], &[u8]),
@@ -529,7 +533,9 @@ impl ChannelState {
             return requests.for_each(Request::yield_to_rival);
         }
         if let Some(input) = membership.read(channel, payload, legacy) {
-            // The connection may be counted as a reader. Its answer as a writer would then stand in for that of the holder.
+            // After a refused leave, the connection may be subscribed as both reader and writer. The asking reader then counts it
+            // as a reader, and expects no pong from it. An extra pong could complete its count before the holder has answered, so
+            // send none.
             if may_have_both_modes
                 && matches!(input, Input::Ping(Ping { audience: Audience::Writers, .. }))
             {
@@ -554,9 +560,9 @@ impl ChannelState {
                 request.notify(RequestEvent::Verified(sent));
             }
         }
-        // An abandoned member leaves with the last answer.
+        // If this was the last pong that an abandoned member waited for, that member has left, and the next one can join.
         self.admit_next(cx);
-        // A member of another process that came first may have given up.
+        // The message may say that a waiter of another process has given up, which lets the readers after it in.
         self.admit_readers(cx);
     }
 
@@ -569,7 +575,7 @@ impl ChannelState {
             membership.handle(Input::Timer(timer), cx);
         }
         membership.look_for_cached_list(cx);
-        // The holder may have forgotten a member that has gone.
+        // A timer may have made the holder forget a waiter that has gone, which lets the readers after it in.
         self.admit_readers(cx);
     }
 
@@ -606,7 +612,7 @@ impl ChannelState {
             || self.readers.iter().any(|reader| reader.hold.has_grant())
     }
 
-    /// Reports the grants.
+    /// Lets each hold that has a grant report it to its acquire.
     pub(super) fn report_grants<T: Transport>(&mut self, cx: &mut Context<T>) {
         let Some(membership) = self.memberships.back_mut() else {
             return;
@@ -623,7 +629,7 @@ impl ChannelState {
         self.memberships.iter().find_map(|membership| membership.fault())
     }
 
-    /// The demand of its waiter for a new full list, if there is one.
+    /// Takes the waiter's request for a new full list, if it has made one.
     pub(super) fn take_demand(&mut self) -> Option<Demand> {
         self.memberships.back_mut()?.take_demand()
     }
@@ -662,8 +668,9 @@ impl ChannelState {
         self.remove_gone(ended);
     }
 
-    /// Ends the requests of a membership, because the server has refused one of its commands. Those that wait for it go
-    /// on: they can need other commands. Those that it has released go on too: the answer that they wait for is on its way.
+    /// Ends the requests of a membership, because the server has refused one of its commands. Requests that wait for their turn
+    /// go on, because they may not need that command. Released requests go on too, because their confirmation is already on its
+    /// way.
     pub(super) fn refused<T: Transport>(
         &mut self,
         (serial, purpose): (u64, Purpose),
@@ -687,8 +694,8 @@ impl ChannelState {
         self.admit_next(cx);
     }
 
-    /// Handles a leave that the server has refused. What the lock has sent since then has relied on that leave, so it must not
-    /// lead to a grant.
+    /// Handles a leave that the server has refused. A later join of this lock has assumed that the leave succeeded, so that
+    /// attempt is ended before it can get a grant.
     pub(super) fn leave_refused<T: Transport>(
         &mut self,
         leave: &RefusedLeave,
@@ -707,14 +714,16 @@ impl ChannelState {
             && let Some(own) = memberships.find(|own| own.serial() == leave.owner.serial)
         {
             own.is_leave_refused = true;
-            // The refusal proves that the lock was held until its release, and a member that is leaving keeps nobody out.
+            // The release still succeeds. The refusal proves that the connection worked until then, and a member that answers as
+            // `leaving` keeps nobody out.
             if !own.request.hold.has_ended() {
                 own.request.depart();
             }
         }
     }
 
-    /// Whether a join may have added its mode to a membership that the server has not let go.
+    /// Whether the connection may be subscribed as both reader and writer: a leave was refused, and a join in the other mode
+    /// followed.
     fn may_have_both_modes(&self) -> bool {
         self.memberships.front().is_some_and(|first| first.is_leave_refused)
             && self.memberships.iter().any(|later| later.earlier_mode.is_some())
@@ -728,7 +737,6 @@ impl ChannelState {
         if is_held { Stake::Hold } else { Stake::Place }
     }
 
-    /// The requests that hold the lock.
     pub(super) fn holders(&self) -> impl Iterator<Item = &Request> {
         let last = self.follower().map(|last| &last.request);
         last.into_iter().chain(&self.readers).filter(|request| request.hold.is_held())
@@ -761,7 +769,8 @@ impl ChannelState {
     }
 }
 
-/// How a request ends whose turn has come, but which was not told yet. It must not blame other members for the server's delay.
+/// The state to report when a request stops after its contender has granted the lock, but before its hold has. The result must
+/// not blame other members if the delay is the server's.
 fn ungranted<T: Transport>(request: &Request, stream: &RespStream<T>) -> Stopped {
     if stream.delays_grants() {
         Stopped::Joining

@@ -45,7 +45,6 @@ impl Borrow<[u8]> for Key {
     }
 }
 
-/// All locks of one connection.
 #[derive(Default)]
 pub(super) struct Channels {
     /// Boxed, because each node of the map has space for eleven values.
@@ -54,7 +53,7 @@ pub(super) struct Channels {
     timers: BTreeMap<(Instant, u64), Arc<Names>>,
     /// The locks that can have grants to report.
     granted: VecDeque<Arc<Names>>,
-    /// How many locks have a place in a queue at stake, and how many a hold.
+    /// How many locks would lose a place in a queue if the connection ended, and how many would lose a hold.
     places: usize,
     holds: usize,
     /// The source of serial numbers for memberships and channels.
@@ -86,13 +85,12 @@ impl Channels {
         self.states.entry(Key(names.clone())).or_insert_with(new);
     }
 
-    /// The names of all locks.
     pub(super) fn names(&self) -> impl Iterator<Item = &Names> {
         self.states.keys().map(|key| &*key.0)
     }
 
-    /// Changes the state of a lock, and updates its timer and its entry. Returns `None` if the lock does not use this
-    /// connection.
+    /// Runs `change` on the state of a lock, and then updates the timers, counts and grants above. Forgets the lock if no request
+    /// is left. Returns `None` if the lock does not use this connection.
     pub(super) fn change<R>(
         &mut self,
         names: &Names,
@@ -125,7 +123,7 @@ impl Channels {
         Some((result, None))
     }
 
-    /// The most that one of the locks has at stake.
+    /// The most that any lock would lose if the connection ended.
     pub(super) fn stake(&self) -> Stake {
         match (self.holds, self.places) {
             (0, 0) => Stake::Nothing,
@@ -134,7 +132,6 @@ impl Channels {
         }
     }
 
-    /// When the next timer is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         self.timers.first_key_value().map(|((at, _), _)| *at)
     }
@@ -163,8 +160,8 @@ impl Channels {
         take(&mut self.ended)
     }
 
-    /// The next membership on a lock channel, after `last` in the order of the channels. Begins again after the last
-    /// one.
+    /// Picks the membership whose presence channel carries the next health check: the first one on a lock channel after `last`,
+    /// in the order of the channels' names. Wraps around at the end.
     pub(super) fn next_follower(&self, last: Option<&Arc<Names>>) -> Option<&Membership> {
         let last = last.map(|names| names.channel().as_bytes());
         let rest = self.states.range::<[u8], _>((last.map_or(Unbounded, Excluded), Unbounded));

@@ -16,7 +16,7 @@ use crate::protocol::{Entry, HolderId, Time};
 pub struct AttemptId {
     /// The number of its acquire.
     pub hold: u64,
-    /// Its number within that.
+    /// The number of the attempt within that acquire.
     pub number: u32,
 }
 
@@ -32,24 +32,25 @@ pub enum RequestEvent {
     },
     /// This number of waiters comes first.
     Queued(usize),
-    /// This number of waiters came first, but its turn has come before that could be reported.
+    /// This number of waiters came first, but the request's turn came before `Queued` could be reported.
     Waited(usize),
-    /// No member comes first, but an entry on the server does: a reservation, or this one.
+    /// No member comes first, but an entry on the server keeps the lock: the given obstacle, or a reservation if there is none.
     Blocked(Option<Obstacle>),
     /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.
     Unqueued,
     /// Whether the acquire has found a line of waiters off the lock channel.
     MetLine(bool),
-    /// Whether a try has found the lock crowded.
+    /// Whether an acquire that does not wait has found several members on the lock channel.
     MetCrowd(bool),
     /// Other members do not answer. The request waits for them.
     Unanswered,
-    /// Whether it searches for silent members now.
+    /// Whether the request's member is now searching for silent members.
     Scanning(bool),
-    /// Another acquire has asked this one, or waits behind it. It may have been refused because of this one.
+    /// Another acquire has pinged this one, or waits after it on the connection. That acquire may have been refused because of
+    /// this one.
     Met,
-    /// The request gets a subscription by which it may hold: its own, or that of another request on the connection. An inquiry that
-    /// was sent before this event may have missed that subscription.
+    /// The request gets a subscription through which it may hold: its own, or that of another request on the connection. An
+    /// inquiry that was sent before this event may have missed that subscription.
     Joins,
     /// The server refuses a command that would help against silent members. The text has the missing ACL rule and the
     /// server's error.
@@ -72,7 +73,7 @@ pub enum RequestEvent {
     Reaped(Option<HolderId>),
     /// The server makes no reservation before this time, because holders of an earlier master may come back.
     Deferred(Instant),
-    /// Another holder is back, so no pause is the reason for the wait.
+    /// Another client holds the lock. So the request waits for that holder, and no longer for a new master's pause.
     Taken,
     /// The reservation was confirmed at this time, by the clock of the deadline.
     Renewed(Time),
@@ -86,9 +87,9 @@ pub enum RequestEvent {
     Back(HolderId),
     /// The request has ended without a hold, or after its release, and the server may still have its reservation.
     Orphaned(Entry),
-    /// It has sent the removal of its reservation. The event for its end says what has become of that.
+    /// The request has sent the removal of its reservation. The event that ends the request tells whether that succeeded.
     Unreserving,
-    /// Another connection has removed that reservation, or it has expired.
+    /// Another connection has removed the orphaned reservation, or it has expired.
     Unreserved,
 }
 
@@ -99,9 +100,9 @@ pub enum Orphan {
     Reservation(Entry),
     /// A period whose job has not started.
     Period {
-        /// The writer that has sent it.
+        /// The id of the writer that stored the period.
         sender: HolderId,
-        /// When it ends anyway.
+        /// When the period expires by itself.
         ends: Instant,
     },
 }
@@ -115,14 +116,14 @@ pub enum Obstacle {
     Pause(Instant),
 }
 
-/// Receives the events of requests. It is called while the connection's mutex is locked, and must not call back into
-/// the connection.
+/// Receives the events of requests. Its methods run while the connection's mutex is locked, unless they say otherwise. So they
+/// must not call back into the connection, which would deadlock.
 pub(crate) trait RequestObserver: Send + Sync {
     /// Reports an event of the request with this attempt.
     fn notify(&self, attempt: AttemptId, event: RequestEvent);
     /// Reports the confirmed time of the connection, before an event that relies on it.
     fn confirm(&self, at: Time);
-    /// What other clients can learn about the acquire, except the time. `None` if they learn nothing.
+    /// What other clients may learn about the acquire, except when it began. `None` if they learn nothing.
     fn holder_info(&self) -> Option<HolderInfo>;
     /// Whether the request is for the gate of a semaphore.
     fn is_gate(&self) -> bool {
@@ -130,17 +131,19 @@ pub(crate) trait RequestObserver: Send + Sync {
     }
     /// The time of day, in milliseconds since 1970.
     fn unix_ms(&self) -> u64;
-    /// Reports the time that another member announces, to the member with this id.
+    /// Reports that the member `own` has met another member that announces this reservation time. A new master has to pause for
+    /// the longest such time.
     fn meet(&self, own: HolderId, announced: Duration);
-    /// For how long a new master must not make this entry.
+    /// How long a new master has to pause before it makes this entry.
     fn pause(&self, entry: &Entry) -> Duration;
     /// Whether the URL is known to lead to another master than this one. Begins a check of that if one is due.
     fn is_replaced(&self, master: &RefusingMaster<'_>, session: Duration, now: Instant) -> bool;
     /// Reports that somebody asks for an eviction. That alone proves no right to it.
     fn asked_to_evict(&self, _eviction: Eviction) {}
-    /// Reports that a setting of the servers may be lower now. It is called without the mutex.
+    /// Reports that the sentinels' `down-after-milliseconds` may be lower now. Called without the connection's mutex.
     fn follow_setting(&self) {}
-    /// Ends the hold of this attempt by an eviction. Returns `false` if it was over. It is called without the mutex too.
+    /// Ends the hold of this attempt by an eviction. Returns `false` if it had already ended. Called without the connection's
+    /// mutex.
     fn evict(&self, _attempt: AttemptId) -> bool {
         false
     }

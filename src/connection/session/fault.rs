@@ -1,9 +1,8 @@
-//! What ends a connection from within.
+//! A reason to end a connection that the session itself has found, while the socket still works.
 
 use crate::base::error::{Error, Status};
 use crate::base::loss::LossReason;
 
-/// Why the connection has to end.
 #[derive(Clone)]
 pub(super) struct Fault {
     pub(super) reason: LossReason,
@@ -16,7 +15,7 @@ impl Fault {
         Self { reason: LossReason::Protocol, error: Box::new(Error::new(Status::NotRedis, why)) }
     }
 
-    /// A hold has ended, or needs a new connection. The other locks of the connection come back on another one.
+    /// A hold has ended, or needs a new connection. The other locks of the connection return on another one.
     pub(super) fn of_hold(reason: LossReason, why: String) -> Self {
         Self { reason, error: Box::new(Error::new(Status::Disconnected, why)) }
     }

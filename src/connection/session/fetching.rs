@@ -9,7 +9,7 @@ use crate::protocol::client_list::ClientList;
 use crate::redis::transport::Transport;
 
 impl<T: Transport> Session<T> {
-    /// Has a new list fetched for one of its waiters, if the list cache allows one now.
+    /// Starts to fetch a full list for a waiter, on this connection or on a separate one, if the list cache allows that now.
     pub(super) fn demand_list(&mut self, demand: Demand, now: Instant) {
         let Ok(stream) = &self.stream else { return };
         let (holds, mutation) =

@@ -21,8 +21,8 @@ impl<T: Transport> Session<T> {
         }
     }
 
-    /// Ends a connection that a waiter may be about to reap. Without a session timeout, the checks are too seldom to
-    /// tell a late pong from a late ping.
+    /// Ends the connection if it has answered a ping so late that a waiter may be about to reap it. This needs a session timeout:
+    /// without one, health checks are too rare to tell a late pong from a ping that arrived late.
     pub(super) fn end_if_reapable(&mut self, now: Instant) {
         let Ok(stream) = &mut self.stream else { return };
         stream.confirmation.judge(stream.timeline.time(now));
@@ -66,7 +66,7 @@ impl<T: Transport> Session<T> {
             None => {
                 let Some(next) = self.channels.next_follower(self.checked.as_ref()) else { return };
                 self.checked = Some(next.names().clone());
-                // The check would not come back if the leave of that lock passed it.
+                // Queue the check in that lock's lane. If the lock's leave overtook it, the check would never come back.
                 (Lane::of(next.names()), Commands::of(next.names()), next.presence_channel())
             }
         };

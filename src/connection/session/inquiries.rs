@@ -1,5 +1,5 @@
-//! What semaphores and holding readers ask on a connection, beside the protocol of their locks. A refusal concerns
-//! only the one who has asked.
+//! Inquiries: the questions that semaphores and holding readers ask on a connection, apart from the protocol of their locks. If
+//! the server refuses one, only the inquirer is told, and the locks of the connection go on.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,18 +19,18 @@ const SERIALS: u64 = 1 << 63;
 
 /// What a semaphore asks.
 pub enum Question {
-    /// Which of the channels have subscribers, and how many keys of each group exist. Any number of acquires can count
-    /// before they have a slot or the gate, so such a count `is_of_crowd`.
+    /// Asks which of the channels have subscribers, and how many keys of each group exist. `is_of_crowd` marks a count that any
+    /// number of acquires may ask for at once, before they have a slot or the gate. Such a count gets a lower priority.
     Count { channels: ChannelList, keys: Vec<Vec<String>>, is_of_crowd: bool },
-    /// What the entries of so many slots say of their holders, and whether the semaphore pauses.
+    /// Asks what the entries of these slots say of their holders, and whether the semaphore is in a pause.
     Holders(Vec<Names>),
     /// A step in the queue for offers.
     Offers { lobby: Arc<Names>, permits: u32, step: OfferStep },
 }
 
 impl Question {
-    /// In one queue, a crowd that arrives would keep all earlier waiters from their permits. No question is more urgent than a
-    /// join, which it would pass then.
+    /// Questions that every newcomer asks get a low priority. Otherwise a crowd of newcomers would delay the permits of earlier
+    /// waiters. No question ranks above a join, because it would then overtake the join.
     fn priority(&self) -> Priority {
         match self {
             Self::Offers { step: OfferStep::Draw | OfferStep::Serve(1..), .. } => {
@@ -41,7 +41,7 @@ impl Question {
         }
     }
 
-    /// The ticket whose subscriptions it changes.
+    /// The ticket whose subscriptions this question changes, if it changes any.
     fn ticket(&self) -> Option<u64> {
         let Self::Offers { step, .. } = self else { return None };
         match *step {
@@ -54,7 +54,7 @@ impl Question {
     }
 }
 
-/// Shows a question that is not sent yet whether the server answers the commands before it.
+/// Lets an inquirer whose question waits in the send queue see whether the server still answers earlier commands.
 pub struct Backlog {
     answered: Arc<AtomicU64>,
     seen: u64,
@@ -62,7 +62,7 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// Whether the server has answered any since the last call.
+    /// Whether the server has answered any command since the last call.
     pub(crate) fn moves(&mut self) -> bool {
         let answered = self.answered.load(Ordering::Relaxed);
         std::mem::replace(&mut self.seen, answered) != answered
@@ -84,10 +84,10 @@ pub enum Response {
     Refused(Error),
 }
 
-/// Gets responses. It is called while the connection's mutex is locked.
+/// Receives the responses to inquiries. Its methods run while the connection's mutex is locked.
 pub trait Inquirer: Send + Sync {
     fn hear(&self, response: Response);
-    /// Its question cannot be sent yet.
+    /// Reports that the question cannot be sent yet. The backlog shows whether the server is making progress.
     fn wait_for(&self, _: Backlog) {}
 }
 
@@ -108,12 +108,11 @@ struct Open {
     read: fn(Vec<bool>, Vec<Reply>) -> Response,
 }
 
-/// The inquiries of one connection.
 #[derive(Default)]
 pub(super) struct Inquiries {
-    /// Those without a response, by their serial numbers.
+    /// The inquiries that have no response yet, by their serial numbers.
     open: BTreeMap<u64, Open>,
-    /// How many of them were left after the last withdrawal, or since then.
+    /// The smallest size of `open` since unwanted inquiries were last withdrawn. The next withdrawal comes at twice this size.
     fewest_open: usize,
     answered: Arc<AtomicU64>,
     latest: u64,
@@ -129,7 +128,7 @@ impl Inquiries {
         now: Instant,
     ) {
         let has_room = stream.has_room();
-        // With RESP2 it also waits for its wave.
+        // The question has to wait if the window is full. With RESP2 it also waits for its socket's turn.
         if (!has_room || stream.transports().count() > 1)
             && let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade)
         {
@@ -141,7 +140,8 @@ impl Inquiries {
             });
         }
         self.send(inquiry, stream, now);
-        // While the server stalls, acquires come and give up.
+        // While the server stalls, acquires keep coming and giving up. Withdraw their unsent questions, or the queue would grow
+        // without limit.
         if self.open.len() > 2 * self.fewest_open {
             self.open.retain(|serial, open| {
                 open.is_wanted() || !stream.withdraw(&open.lane, open.priority, *serial)
@@ -210,7 +210,7 @@ impl Inquiries {
     }
 
     pub(super) fn answered(&mut self, owner: &Owner, answer: Result<Answer>) {
-        // In a cluster, a refused end of a subscription has two replies.
+        // The inquiry may be finished already: in a cluster, a refused unsubscribe has two replies.
         let Some(open) = self.open.get_mut(&owner.serial) else { return };
         open.answers.push(answer);
         if open.answers.len() < open.owed {

@@ -1,7 +1,8 @@
 //! Subscriptions of a shared connection that the server has refused to end: during a long script, or while it moves their slot.
 //!
-//! To close the connection would cost its other locks their holds. So the leave is repeated until it succeeds. Meanwhile the
-//! member answers as `leaving`, and no attempt joins that lock here: it would inherit the old subscriptions, and lose its own.
+//! Closing the connection would cost its other locks their holds. So the leave is repeated until it succeeds. Meanwhile the
+//! member answers as `leaving`, and no new attempt joins that lock on this connection: it would inherit the old subscriptions,
+//! and the repeated leave would end its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -18,10 +19,9 @@ const REPEAT_AFTER: Duration = Duration::from_millis(100);
 /// The serial number of the repeated leaves. Memberships have higher ones.
 const SERIAL: u64 = 1;
 
-/// The leftovers of one connection.
 #[derive(Default)]
 pub(super) struct Leftovers {
-    /// By the lock channel.
+    /// The leftovers of each lock, by its lock channel.
     locks: BTreeMap<Box<str>, Leftover>,
     repeat_at: Option<Instant>,
 }
@@ -58,7 +58,8 @@ impl Leftovers {
         });
         leftover.channels.extend(leave.channels.iter().cloned());
         if leftover.channels.contains(names.channel()) {
-            // A later join may have added the other mode, and no count may see a reader that is no member.
+            // Leave both mode channels too, because a later join may have added the other one. A connection that is counted as a
+            // reader without being a member would make other readers overlook a writer.
             let modes = [Mode::Shared, Mode::Exclusive];
             leftover.channels.extend(modes.map(|mode| names.mode_channel(mode).to_string()));
         }

@@ -1,4 +1,5 @@
-//! A connection whose locks are lost. It stays open and silent while the program stops its work.
+//! A connection whose locks are lost. It stays open and silent while the program stops its work, because closing it would let the
+//! next holder in before the grace is over.
 
 use std::time::{Duration, Instant};
 
@@ -8,12 +9,12 @@ use crate::redis::transport::Transport;
 pub(super) struct Lingering<T> {
     stream: RespStream<T>,
     end: End,
-    /// Whether it alone gives a holder its grace.
+    /// Whether a holder has lost its reservation, so that only this open connection keeps others out during the grace.
     pub(super) is_needed: bool,
 }
 
 enum End {
-    /// The time begins with the next timer, when the loss has been reported.
+    /// The grace has not begun. It starts with the next timer, after the loss has been reported.
     After(Duration),
     At(Instant),
 }

@@ -1,8 +1,8 @@
 //! The list cache: the one full list of a server's connections that all waiters of a client share.
 //!
-//! A full list costs the server time and memory for every subscriber of every program. So waiters list members by id.
-//! The list cache has the ids of those that have told none, and this file decides when it may be fetched, and on which
-//! connection.
+//! A full list costs the server time and memory for every subscriber of every program. So waiters list members by connection id
+//! where they can. The full list finds the members that have not told their id. This file decides when it may be fetched, and on
+//! which connection.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,12 +11,13 @@ use super::sweeps::Sweeps;
 use crate::protocol::client_list::{Account, ClientList};
 use crate::protocol::{ListLimit, Mutant, Mutation};
 
-/// For how long a list is used, and for how long waiters' connections fetch it after a separate one has failed.
+/// How long a list stays in use. Also how long the waiters' own connections fetch lists after a separate connection has failed.
 const MEMORY: Duration = Duration::from_secs(30);
-/// For how long a connection with held locks leaves a list to the others. A long reply can end its connection.
+/// How long a connection with held locks waits for another connection to fetch the list. The large reply could overflow the
+/// server's buffer, which would end the connection and its holds.
 const HOLDERS_WAIT: Duration = Duration::from_millis(110);
 
-/// A client's list cache for one server. It is called while a connection's mutex is locked.
+/// A client's list cache for one server. Its methods run while a connection's mutex is locked.
 pub(crate) trait SharedListCache: Send + Sync {
     /// Gives exclusive access to the list cache.
     fn access(&self, access: &mut dyn FnMut(&mut ClientListCache));
@@ -45,14 +46,13 @@ pub(super) enum Via {
     Waiter,
 }
 
-/// How and when a list was asked for. The server has made it no earlier.
+/// How and when a full list was asked for. The list shows the server's state at `since` or later.
 struct Fetch {
     since: Instant,
     via: Via,
     name: String,
 }
 
-/// One full list.
 pub(super) struct CachedClientList {
     fetch: Fetch,
     /// Rises with each list, from 1.
@@ -66,13 +66,15 @@ impl CachedClientList {
         self.fetch.since
     }
 
-    /// Whether it comes from the server process of the connection with this name. Ids mean nothing to another one.
+    /// Whether the list comes from the same server process as the connection with this name. On another process, the ids in the
+    /// list would stand for other connections.
     pub(super) fn is_from_server_of(&self, name: &str) -> bool {
         self.fetch.via == Via::Waiter && self.fetch.name == name
             || self.list.as_ref().is_ok_and(|list| list.account_of(name).is_some())
     }
 
-    /// The account of the client's connection with this name, which may be younger than the list.
+    /// The user and database of this client's connection `name`. If the list is older than that connection, they are taken from
+    /// the connection that asked for the list.
     pub(super) fn own_account(&self, name: &str) -> Option<Account> {
         let list = self.list.as_ref().ok()?;
         list.account_of(name).or_else(|| list.account_of(&self.fetch.name)).cloned()
@@ -88,12 +90,12 @@ pub(crate) struct ClientListCache {
     latest: Option<Arc<CachedClientList>>,
     fetch: Option<Fetch>,
     limit: ListLimit<Instant>,
-    /// The earliest time to which a waiter has put off its list. It outlasts that waiter, unless the silent members answer.
-    /// So acquires that have no timeout, but are always cancelled early, still get past a dead host.
+    /// The earliest time at which any waiter has planned to ask for a full list. The plan outlasts that waiter, unless the silent
+    /// members answer. Otherwise acquires that have no timeout, but are always cancelled early, would never reap a dead holder.
     pub(super) planned_at: Option<Instant>,
     /// When a separate connection last failed, or seemed to reach another server process than the waiters' do.
     pub(super) unreachable_at: Option<Instant>,
-    /// Since when a connection with held locks leaves the next list to the others.
+    /// Since when a connection with held locks has waited for another one to fetch the list. See `HOLDERS_WAIT`.
     offered_at: Option<Instant>,
 }
 
@@ -102,7 +104,7 @@ impl ClientListCache {
         self.latest.clone().filter(|cached_list| now < cached_list.asked_at() + MEMORY)
     }
 
-    /// Whether a new list cache would behave in the same way.
+    /// Whether the cache can be dropped, because a new one would behave in the same way.
     pub(crate) fn is_unused(&self, now: Instant) -> bool {
         self.limit.is_unused_for(MEMORY, now) && self.planned_at.is_none_or(|at| at + MEMORY <= now)
     }
@@ -112,7 +114,7 @@ impl ClientListCache {
         *self.planned_at.insert(self.planned_at.map_or(at, |earlier| earlier.min(at)))
     }
 
-    /// Returns the connection that has to fetch a list now, if any. `holds` says whether the waiter's has held locks.
+    /// Returns the connection that has to fetch a list now, if any. `holds` says whether the waiter's connection has held locks.
     pub(super) fn begin_fetch(
         &mut self,
         demand: Demand,
@@ -152,7 +154,8 @@ impl ClientListCache {
         self.latest = Some(Arc::new(CachedClientList { fetch, number, list }));
     }
 
-    /// Notes that the connection has ended without a reply. Before its login it has cost the server no list.
+    /// Notes that the fetching connection has ended without a reply. If it never logged in, the server made no list, so the try
+    /// does not count against the rate limit.
     pub(super) fn abandon_fetch(&mut self, was_logged_in: bool) {
         if let Some(fetch) = self.fetch.take()
             && !was_logged_in

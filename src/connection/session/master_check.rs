@@ -4,15 +4,17 @@
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-/// For which part of its session a holder is refused before the first check, so that a brief refusal costs no connection.
+/// The first check comes after renewals were refused for the session timeout divided by this. So a brief refusal opens no
+/// connection.
 const FIRST_CHECK_PART: u32 = 8;
-/// Which part of a session lies between two checks.
+/// The time between two checks is the session timeout divided by this.
 const SPACING_PART: u32 = 16;
 
 /// A master that answers `NOREPLICAS` to a holder.
 pub(crate) struct RefusingMaster<'a> {
     pub(crate) replication_id: &'a str,
-    /// When it is known to have refused with this id. A master also changes its id when it creates or frees its backlog.
+    /// The time during which the master is known to have refused under this id. Only this time counts, because a master also
+    /// changes its id when it creates or frees its replication backlog.
     pub(crate) during: RangeInclusive<Instant>,
 }
 
@@ -33,7 +35,7 @@ struct FoundMaster {
 }
 
 impl MasterCheck {
-    /// Whether the URL has led to a master with another id while this one had its own.
+    /// Whether a check has reached a master with another replication id, during the time in which `own` still had its id.
     pub(crate) fn has_found_other(&self, own: &RefusingMaster<'_>) -> bool {
         self.found.as_ref().is_some_and(|found| {
             found.replication_id != own.replication_id
@@ -42,7 +44,8 @@ impl MasterCheck {
         })
     }
 
-    /// Returns `true` if the caller has to run a check for a holder with this session, and then to call [`end`](Self::end).
+    /// Returns `true` if a check is due for a holder with the session timeout `session`. The caller then has to run the check,
+    /// and to call [`end`](Self::end).
     pub(crate) fn begin(
         &mut self,
         own: &RefusingMaster<'_>,

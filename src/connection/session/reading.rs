@@ -14,9 +14,9 @@ use crate::redis::transport::Transport;
 
 /// How many frames are read at once. More would let a flooded channel delay the other connections.
 const FRAMES_AT_ONCE: usize = 512;
-/// After how many bytes such a round ends early.
+/// How many bytes are read at once, at most, even if they are fewer frames than `FRAMES_AT_ONCE`.
 const BYTES_AT_ONCE: u64 = 128 * 1024;
-/// How many of these rounds a caller reads before it acts on the state of its lock.
+/// How many rounds of `FRAMES_AT_ONCE` a caller reads at most, before it acts on the state of its lock.
 const MOST_READS: usize = 64;
 
 impl<T: Transport> Session<T> {
@@ -36,7 +36,7 @@ impl<T: Transport> Session<T> {
         self.catch_up_now(limit, clock).0
     }
 
-    /// Does the same, and also returns the time after that.
+    /// Like [`catch_up`](Self::catch_up), but also returns the time at which reading ended.
     pub(super) fn catch_up_now(
         &mut self,
         limit: Duration,
@@ -56,12 +56,13 @@ impl<T: Transport> Session<T> {
 
     /// Reads what has arrived, and reports grants if that was everything. Returns `true` if it was.
     pub(super) fn read(&mut self, now: Instant, clock: impl Fn() -> Instant) -> bool {
-        // The end of the connection can follow a grant. Then the lock is not held.
+        // Read everything before reporting a grant. If the end of the connection follows the grant, the lock is not held.
         let all = self.read_some(now);
         self.continue_fetch(now);
         self.unread = (!all && self.is_open()).then_some(now);
         if all {
-            // Not earlier: with ever new replies the socket would never be empty, and grants and timers wait for that.
+            // Send queued commands only once the socket is empty. Otherwise their replies could keep it from ever being empty,
+            // and grants and timers wait for that.
             self.stream.iter_mut().for_each(|stream| stream.fill_window(now));
         }
         let now = clock();
@@ -76,7 +77,8 @@ impl<T: Transport> Session<T> {
         all
     }
 
-    /// Reports grants that did not come from reading.
+    /// Reports grants that a call has caused, such as a release that passes the lock on. They too need an empty socket, so this
+    /// reads.
     pub(super) fn report_grants(&mut self, now: Instant, clock: impl Fn() -> Instant) {
         if self.channels.has_grants() {
             self.read(now, clock);

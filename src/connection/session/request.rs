@@ -21,7 +21,7 @@ const UNCONFIRMED: &str = "the server has not renewed the reservation within the
 const TAKEN: &str = "another client has taken the lock";
 const GONE: &str = "the reservation is gone: it has expired, or its key was removed or evicted";
 
-/// The part of a membership that belongs to one acquire.
+/// One acquire on a connection: its hold, and the observer that gets its events.
 pub(crate) struct Request {
     pub(super) observer: Arc<dyn RequestObserver>,
     attempt: AttemptId,
@@ -54,27 +54,27 @@ impl Ended {
 
 struct Reserved {
     entry: Entry,
-    /// What the holder has brought along, until it is back.
+    /// What a returning holder knows of its hold from the old connection. `None` once it is back.
     comeback: Option<Comeback>,
-    /// Before this time the server makes no entry.
+    /// The end of a new master's pause, before which the server makes no entry.
     deferred_until: Option<Instant>,
-    /// How many waiters come first, while the acquire must not know that yet.
+    /// How many waiters come first, while that is kept from the acquire. See [`Request::tell_place`].
     untold_place: Option<usize>,
-    /// Whether its early claim waits for the answer to a join that could not be sent at once.
+    /// Whether the first claim waits for the reply to the join, because the join could not be sent at once.
     is_claim_put_off: bool,
 }
 
-/// The question which entries block the grant.
+/// What the server has listed so far of the entries that block the grant.
 #[derive(Default)]
 struct Listing {
     owed: u32,
     /// The end of the latest period so far, in milliseconds since 1970.
     period_ends: Option<u64>,
-    /// The same for a stored pause.
+    /// The end of the latest stored pause so far, in milliseconds since 1970.
     pause_ends: Option<u64>,
 }
 
-/// The member by which a request waits or holds.
+/// The member through which a request waits or holds.
 pub(super) struct Member<'a> {
     pub(super) names: &'a Arc<Names>,
     pub(super) contender: &'a Contender,
@@ -82,11 +82,10 @@ pub(super) struct Member<'a> {
     pub(super) needs_role: bool,
 }
 
-/// The start of the present state.
+/// When the request began to wait, or to hold.
 struct Since {
     at: Instant,
-    /// The same in milliseconds since 1970. It is set when another client asks for the first time, because most acquires
-    /// are never asked.
+    /// `at` in milliseconds since 1970. Computed on first use, because most acquires are never asked for it.
     unix_ms: OnceCell<u64>,
 }
 
@@ -123,7 +122,7 @@ impl Request {
         }
     }
 
-    /// Gives it the entry for its reservation. With `comeback`, it holds the lock already.
+    /// Gives the request the entry for its reservation. With `comeback`, the request is a holder that returns.
     pub(crate) fn reserving(mut self, entry: Entry, comeback: Option<Comeback>) -> Self {
         if let Some(comeback) = comeback {
             self.since = Since::new(comeback.since);
@@ -146,9 +145,9 @@ impl Request {
         self.reserved.as_ref().map(|reserved| &reserved.entry)
     }
 
-    /// Notes that the master has confirmed its entry in this term.
+    /// Notes that the master has confirmed the request's entry in this term.
     pub(super) fn confirm_in(&mut self, term: &str) {
-        // An answer behind the release says nothing about the term that the release has named.
+        // Ignore a reply that arrives after the release was sent. The entry has to keep the term that the release has named.
         if let Some(reserved) = self.reserved.as_mut().filter(|_| !self.hold.is_releasing()) {
             reserved.entry.confirm_in(term, self.hold.is_held() || reserved.comeback.is_some());
         }
@@ -166,14 +165,14 @@ impl Request {
         self.reserved.as_ref()?.deferred_until
     }
 
-    /// Notes whether its early claim has yet to be sent, and returns the earlier value.
+    /// Sets whether the first claim waits for the reply to the join, and returns the earlier value.
     pub(super) fn put_off_claim(&mut self, yes: bool) -> bool {
         self.reserved
             .as_mut()
             .is_some_and(|reserved| std::mem::replace(&mut reserved.is_claim_put_off, yes))
     }
 
-    /// Whether the server has yet to say if it pauses.
+    /// Whether the server has yet to say if it is in a new master's pause.
     pub(super) fn is_undecided(&self, now: Instant) -> bool {
         let is_put_off = self.hold.phase() == Phase::Joining
             && self.reserved.as_ref().is_some_and(|reserved| reserved.is_claim_put_off);
@@ -181,8 +180,8 @@ impl Request {
             && self.deferred_until().is_none_or(|until| until <= now)
     }
 
-    /// Tells the acquire how many waiters come first. While a claim `is_undecided`, the number is kept for later: a single
-    /// attempt would end as "locked", although nobody may hold the lock.
+    /// Tells the acquire how many waiters come first. While a claim `is_undecided`, the number is kept for later. Otherwise an
+    /// acquire that does not wait would end as "locked" during a pause, in which nobody may hold the lock.
     pub(super) fn tell_place(&mut self, ahead: usize, is_undecided: bool) {
         match &mut self.reserved {
             Some(reserved) if is_undecided => reserved.untold_place = Some(ahead),
@@ -217,7 +216,7 @@ impl Request {
         })
     }
 
-    /// Notes that other members take it for a holder from now on.
+    /// Notes that other members take this request for a holder from now on.
     pub(super) fn begin_hold(&mut self, now: Instant) {
         self.since = Since::new(now);
         if let Some(ahead) = self.take_untold_place() {
@@ -225,25 +224,25 @@ impl Request {
         }
     }
 
-    /// Ends it, because the member has left.
+    /// Ends the request, because its member has left.
     pub(super) fn depart(&mut self) {
         self.hold.end(End::Left);
         self.report_end(None);
     }
 
-    /// Ends it before the member has left. `error` is the reason.
+    /// Ends the request before its member has left. `error` is the reason.
     pub(super) fn end(&mut self, end: End, reason: LossReason, error: &Error) {
         self.hold.end(end);
         self.report_end(Some((reason, error)));
     }
 
-    /// Ends it, because another member holds.
+    /// Ends the request as lost, because another member holds the lock.
     pub(super) fn yield_to_rival(&mut self) {
         let fault = self.fault(Failure::Taken);
         self.end(End::Lost, fault.reason, &fault.error);
     }
 
-    /// Has another connection repeat a removal that the server has refused.
+    /// Reports that the server has refused to remove the reservation, so that another connection tries again.
     pub(super) fn not_unreserved(&mut self) {
         self.hold.not_unreserved();
         self.report_end(None);
@@ -364,12 +363,12 @@ impl Request {
         self.notify(RequestEvent::Deferred(until));
     }
 
-    /// What observers learn of the holder from its entries.
+    /// The pong that is stored with an entry, from which observers learn who the holder is.
     fn pong(&self, member: &Member<'_>, now: Instant, database: i64) -> Vec<u8> {
         let (id, mode) = (member.contender.id(), member.contender.wants());
         let mut info = HolderInfo { db: Some(database), ..self.holder_info(now) };
         if self.hold.is_withheld() {
-            // It may have waited for long. The hold begins only if this claim succeeds.
+            // Report the present time, and not the start of the wait: the hold begins only if this claim succeeds.
             info.since_ms = info.since_ms.map(|_| self.observer.unix_ms());
         }
         let answer = Answer { state: State::Held, holds: Some(mode), elected: None };
@@ -391,7 +390,8 @@ impl Request {
         claims.term.mutation = member.contender.mutation();
         claims.ask_memory_policy(commands);
         claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, cx.now);
-        // A server that has refused a claim has refused the token behind it, too.
+        // Restore the token with every claim of a return. A server that refused an earlier claim, for example while it loaded its
+        // data, refused that command too.
         if let Some((token, kind)) = comeback.and_then(|comeback| comeback.token) {
             commands.restore_token(names, token, kind);
         }
@@ -419,15 +419,16 @@ impl Request {
         let fault = self.fault(why);
         self.report_end(Some((fault.reason, &fault.error)));
         let ends_connection = match &self.reserved {
-            // A holder that returns has nothing to protect on this connection. Any other needs its grace.
+            // A failed return has nothing to protect on this connection. For any other hold the connection has to end, which
+            // keeps it open and silent for the grace.
             Some(reserved) => reserved.comeback.is_none(),
-            // Nobody gives the connection of a failed attempt back to the pool.
+            // An unshared connection has to end, because nobody returns it to the pool after a failed attempt.
             None => member.contender.shared_id().is_none(),
         };
         ends_connection.then_some(fault)
     }
 
-    /// Reads a list of the entries that block its grant. With the last one it tells the acquire.
+    /// Reads one list of the entries that block the grant. After the last list, tells the acquire what it waits for.
     pub(super) fn listed(&mut self, entries: &[ListedEntry], wants: Mode, now: Instant) {
         let Some(listing) = &mut self.listing else { return };
         let blocks = |entry: &&ListedEntry| {

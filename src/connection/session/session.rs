@@ -21,16 +21,15 @@ use crate::redis::resp::{Commands, Login};
 use crate::redis::server::{ConnectionError, RespStream, Server};
 use crate::redis::transport::Transport;
 
-/// How far a session is with a full list.
+/// How far a session is with fetching a full list.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fetching {
     No,
-    /// The command depends on the kind of server, which the login shows.
+    /// The list is asked for after the login, because the command depends on the kind of server.
     AfterLogin,
     Sent,
 }
 
-/// The state of one connection.
 pub(crate) struct Session<T> {
     pub(super) server: Arc<Server>,
     pub(super) answer_timeout: Duration,
@@ -38,31 +37,32 @@ pub(crate) struct Session<T> {
     pub(super) connect_limit: Duration,
     /// The connection, or the reason why it has ended. It is never opened again.
     pub(super) stream: Result<RespStream<T>>,
-    /// The connection after its end, until the grace is over.
+    /// The ended connection, while its sockets stay open for a holder's grace.
     pub(super) lingering: Option<Box<Lingering<T>>>,
     pub(super) checks: HealthChecks,
     pub(super) usage: Usage,
     /// Whether the server may owe the answer to the removal of a reservation.
     pub(super) is_unreserving: bool,
-    /// Until when a release may wait for the server. A stall that the hold would have survived must not make it a loss.
+    /// Until when a release may wait for the server's confirmation, beyond `answer_timeout`. A stall that the hold would have
+    /// survived must not turn its release into a loss.
     pub(super) release_waits_until: Option<Instant>,
-    /// Whether it is shared, and has a channel for its health checks.
+    /// Whether this is a shared connection with a channel of its own for health checks.
     pub(super) has_own_channel: bool,
     /// The lock whose channel carried the latest health check.
     pub(super) checked: Option<Arc<Names>>,
     pub(super) channels: Channels,
     pub(super) leftovers: Leftovers,
-    /// Whether new attempts use another connection, because of the leftovers.
+    /// Whether new attempts use another connection, because the server has refused a leave on this one.
     pub(super) is_superseded: bool,
     /// The number of messages so far. Pongs of foreign members have no id, and this number tells them apart.
     pub(super) messages: u32,
-    /// When reading stopped before the socket was empty.
+    /// When reading stopped with data still in the socket. This acts as a timer that is already due, so that reading goes on.
     pub(super) unread: Option<Instant>,
     /// Whether commands stay in the buffer, so that one write can carry those of several calls.
     is_corked: bool,
     /// `None` until a semaphore uses the connection.
     pub(super) inquiries: Option<Box<Inquiries>>,
-    /// The shortest session that one of its holds has gone over to.
+    /// The shortest session timeout to which any hold on this connection was shortened.
     pub(super) shortened: Duration,
     pub(super) list_cache: Arc<dyn SharedListCache>,
     pub(super) fetching: Fetching,
@@ -82,7 +82,7 @@ impl<T: Transport> Session<T> {
         Self::of_stream(stream, server, list_cache, answer_timeout)
     }
 
-    /// Does the same with a connection that may be established already.
+    /// Like [`new`](Self::new), for a stream that may be connected already.
     pub(crate) fn of_stream(
         mut stream: RespStream<T>,
         server: &Arc<Server>,
@@ -96,7 +96,7 @@ impl<T: Transport> Session<T> {
             connect_limit: answer_timeout,
             stream: Ok(stream),
             lingering: None,
-            // Each membership brings its timeouts.
+            // A placeholder: each membership sets its own timeouts when it is added.
             checks: HealthChecks::new(
                 HoldTimeouts::Checks { every: Time::ZERO, unavailable: Time::ZERO },
                 0,
@@ -119,7 +119,6 @@ impl<T: Transport> Session<T> {
         }
     }
 
-    /// Sets a time limit for connecting.
     pub(crate) fn connected_in(self, limit: Duration) -> Self {
         Self { connect_limit: limit.min(self.answer_timeout), ..self }
     }
@@ -141,8 +140,8 @@ impl<T: Transport> Session<T> {
         }
     }
 
-    /// Makes it a shared connection. All its memberships must have the timeouts that `id` announces.
-    /// Without `own_channel` its user needs no rights beyond the channels of its locks.
+    /// Makes this a shared connection. All its memberships must have the timeouts that `id` announces. With `own_channel`, health
+    /// checks get a channel of their own. Without it, the user needs no ACL rights beyond the channels of the locks.
     pub(crate) fn shared(
         mut self,
         id: SharedConnectionId,
@@ -162,12 +161,10 @@ impl<T: Transport> Session<T> {
         self
     }
 
-    /// The id of a shared connection, while it is open.
     pub(crate) fn shared_id(&self) -> Option<SharedConnectionId> {
         self.stream.as_ref().ok()?.shared_id()
     }
 
-    /// Whether the connection is open and shared.
     pub(crate) fn is_shared(&self) -> bool {
         self.stream.as_ref().is_ok_and(RespStream::is_shared)
     }
@@ -199,7 +196,7 @@ impl<T: Transport> Session<T> {
         self.stream.as_ref().ok()?.owed_since()
     }
 
-    /// The same, unless a part of that answer has come.
+    /// Like [`owed_since`](Self::owed_since), but `None` if a part of that answer has arrived.
     pub(crate) fn silent_since(&self) -> Option<Instant> {
         self.stream.as_ref().ok()?.silent_since()
     }
@@ -219,7 +216,8 @@ impl<T: Transport> Session<T> {
         self.stream.as_ref().map_or(true, RespStream::is_quiet)
     }
 
-    /// The confirmed time, by the clock of [`note_uptime`](Self::note_uptime). Without that, from the session's start.
+    /// The latest time at which the connection certainly worked. This is an uptime once [`note_uptime`](Self::note_uptime) was
+    /// called, and otherwise counts from the session's start.
     pub(crate) fn confirmed_at(&self) -> Option<Time> {
         self.stream.as_ref().ok().map(|stream| stream.confirmation.confirmed())
     }
@@ -236,7 +234,6 @@ impl<T: Transport> Session<T> {
         Error::new(Status::Unresponsive, format!("{} does not answer", self.server))
     }
 
-    /// Why the connection has ended. `None` while it is open.
     pub(crate) fn why_ended(&self) -> Option<&Error> {
         self.stream.as_ref().err()
     }
@@ -259,14 +256,14 @@ impl<T: Transport> Session<T> {
         self.stream.as_mut().map_or(0, RespStream::take_checks)
     }
 
-    /// Removes and returns the requests that have ended.
     pub(crate) fn take_ended(&mut self) -> Ended {
         self.channels.take_ended()
     }
 
     /// Ends the connection and all its requests.
     pub(crate) fn abort(&mut self, reason: LossReason, error: &Error) {
-        // Otherwise the subscriptions are gone already, or no thread is left to close the connection later.
+        // For these reasons the sockets stay open during the grace. For the others, the subscriptions are already gone, or no
+        // thread is left to close the sockets later.
         let lingers = matches!(
             reason,
             LossReason::Unresponsive
@@ -285,8 +282,8 @@ impl<T: Transport> Session<T> {
         self.channels.abort(reason, error, was_connected);
     }
 
-    /// Ends a superseded connection that has only leftovers. During a long slot move, each release would otherwise leave one
-    /// more connection behind.
+    /// Ends a superseded connection once it has nothing but refused leaves. During a long move of a cluster slot, each release
+    /// would otherwise leave one more connection open.
     pub(super) fn end_if_superseded(&mut self) {
         if self.is_superseded
             && self.is_open()
@@ -297,7 +294,7 @@ impl<T: Transport> Session<T> {
         }
     }
 
-    /// Closes the sockets of a connection that has ended, unless one of its holders has lost its reservation.
+    /// Closes the sockets that stayed open for the grace, unless a holder has lost its reservation and has no other protection.
     pub(crate) fn stop_lingering(&mut self) {
         self.lingering
             .take_if(|lingering| !lingering.is_needed)
@@ -305,12 +302,12 @@ impl<T: Transport> Session<T> {
             .for_each(|mut lingering| lingering.close());
     }
 
-    /// Whether it is for locks with reservations.
+    /// Whether the connection is used for locks with reservations.
     pub(crate) fn may_reserve(&self) -> bool {
         self.usage != Usage::Plain
     }
 
-    /// Whether its locks have reservations.
+    /// Whether the connection has locks, and they use reservations.
     pub(crate) fn is_reserving(&self) -> bool {
         self.may_reserve() && !self.has_no_locks()
     }
@@ -322,7 +319,8 @@ impl<T: Transport> Session<T> {
         }
     }
 
-    /// Ends the session, and returns its open connection. Does nothing unless the locks have left no trace on that.
+    /// Ends the session, and returns its open stream for another use. Returns `None`, and does nothing, unless the connection is
+    /// idle, logged in and unshared, and no waiter could take it for a member.
     pub(crate) fn take_stream(&mut self) -> Option<RespStream<T>> {
         let stream = self.stream.as_ref().ok()?;
         let is_clean = self.is_idle()
@@ -341,7 +339,8 @@ impl<T: Transport> Session<T> {
         let Ok(mut stream) = std::mem::replace(&mut self.stream, Err(why)) else { return };
         self.inquiries = None;
         self.abandon_fetch(stream.is_logged_in());
-        // A holder that is away still keeps out members that do not see its reservation.
+        // With reservations, stay open for a session timeout longer. While the holder is away, only this subscription keeps out
+        // members that do not see reservations.
         let away = if self.usage == Usage::Plain {
             Time::ZERO
         } else {

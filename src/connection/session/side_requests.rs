@@ -41,7 +41,8 @@ impl<T: Transport> Session<T> {
         self.write(now);
     }
 
-    /// Removes the period of a writer with this id. Unlike another connection, this one cannot overtake its own period.
+    /// Removes the period of the writer with this id. On this connection the removal cannot overtake the command that stored the
+    /// period, as it could on another one.
     pub(crate) fn remove_period(
         &mut self,
         names: &Names,
@@ -65,7 +66,6 @@ impl<T: Transport> Session<T> {
         self.write(now);
     }
 
-    /// The reservation of the hold of this attempt.
     pub(crate) fn entry_of(&self, names: &Names, attempt: AttemptId) -> Option<Entry> {
         let mut holders = self.channels.get(names)?.holders();
         holders.find(|request| request.attempt() == attempt)?.entry().cloned()

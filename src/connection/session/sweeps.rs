@@ -1,19 +1,18 @@
-//! The name of a shared connection does not say which locks it has. So a waiter finds one by a *sweep*: it counts the
-//! presence channels of all shared connections in the list cache. A thousand waiters must not all do that, and mostly
-//! they look for the same connection.
+//! The name of a shared connection does not say which locks it has. So a waiter finds a silent one by a *sweep*: it counts the
+//! lock's presence channel for every shared connection in the list cache. Sweeps are costly, so a client limits their rate. Its
+//! waiters mostly look for the same connection, so they share what they have found.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use crate::protocol::Suspect;
 
-/// The share of one channel. A client's sweeps then cost the server about a megabyte a second.
+/// The rate limit: a client may count one channel in this time. Its sweeps then cost the server about a megabyte a second.
 const PER_CHANNEL: Duration = Duration::from_micros(50);
-/// How far sweeps may run ahead of that.
+/// How far sweeps may run ahead of the rate limit.
 const BURST: Duration = Duration::from_millis(50);
 const MOST_FINDS: usize = 32;
 
-/// The sweeps of one client on one server.
 #[derive(Default)]
 pub(super) struct Sweeps {
     spent_until: Option<Instant>,
@@ -33,7 +32,8 @@ impl Sweeps {
         self.revision != refused_at || self.has_room(now)
     }
 
-    /// Books a sweep. If there is no room for it, returns the revision and the connections to count in its place.
+    /// Charges a sweep of this many channels to the rate limit. If the limit refuses it, returns the present revision, and the
+    /// connections that earlier sweeps have found, which the waiter counts in its place.
     pub(super) fn book(&mut self, channels: usize, now: Instant) -> Option<(u64, Vec<Suspect>)> {
         if channels > MOST_FINDS && !self.has_room(now) {
             return Some((self.revision, self.finds.iter().copied().collect()));

@@ -13,7 +13,6 @@ use crate::redis::transport::Transport;
 const NODE_LOGIN: Duration = Duration::from_secs(1);
 
 impl<T: Transport> Session<T> {
-    /// When the next timer is due.
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let Ok(stream) = &self.stream else {
             return self.lingering.as_ref().map(|lingering| lingering.next_timer());
@@ -33,7 +32,8 @@ impl<T: Transport> Session<T> {
         let since = stream.owed_since()?;
         let limit = if stream.is_connected() { self.answer_timeout } else { self.connect_limit };
         if self.is_replaceable(stream) {
-            // A node that stands still accepts connections, while its replica may have taken over.
+            // Give up early on a cluster node that does not answer a returning holder's login. A frozen node still accepts
+            // connections, while its replica may have taken over.
             let is_trying_node =
                 self.usage == Usage::Returning && self.server.is_node() && !stream.is_logged_in();
             let limit = if is_trying_node { limit.min(NODE_LOGIN) } else { limit };
@@ -46,7 +46,7 @@ impl<T: Transport> Session<T> {
         Some(since + limit).max(self.release_waits_until)
     }
 
-    /// Whether another connection has to take over a reservation if this one is silent.
+    /// Whether a reservation depends on this connection, so that it has to be replaced early if it goes silent.
     fn is_replaceable(&self, stream: &RespStream<T>) -> bool {
         let is_at_stake = match self.usage {
             Usage::Plain => false,
@@ -56,8 +56,8 @@ impl<T: Transport> Session<T> {
         is_at_stake && !stream.confirmation.mutation().is(Mutant::NeverReplace)
     }
 
-    /// Runs the timers that are due. Until everything is read, an answer may be waiting in the socket. But a flood of
-    /// messages must not put off a deadline.
+    /// Runs the timers that are due. Most wait until everything is read, because the awaited reply may be in the socket. A
+    /// holder's deadline does not wait, or a flood of messages could put it off.
     pub(super) fn fire_timers(&mut self, now: Instant, is_all_read: bool) {
         if let Some(mut lingering) = self.lingering.take_if(|lingering| lingering.poll(now)) {
             lingering.close();

@@ -7,17 +7,18 @@ use crate::protocol::{HoldTimeouts, Time, Tokens};
 /// How the locks of a connection are held. All locks of a shared connection have the same usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Usage {
-    /// By their subscriptions alone.
+    /// The locks are held by their subscriptions alone.
     #[default]
     Plain,
-    /// With reservations.
+    /// The locks also have reservations.
     Reserving,
-    /// By holders that return. They must not queue behind waiters of their own process.
+    /// The locks belong to holders that return. They get their own connection, so that they do not queue after waiters of their
+    /// own process.
     Returning,
 }
 
 impl Usage {
-    /// Writes the times into the id of a member or a connection, and whether it can have a reservation.
+    /// Returns the id of a member or a connection with the timeouts encoded in it, and whether it can have a reservation.
     pub fn announce(self, timeouts: HoldTimeouts, id: u128) -> u128 {
         if self == Self::Plain {
             timeouts.announce_unreserved_in(id)
@@ -27,13 +28,13 @@ impl Usage {
     }
 }
 
-/// What a holder brings along when it returns.
+/// What a holder that returns knows of its hold from the old connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Comeback {
-    /// When its hold was last confirmed, by the clock of the session's deadline.
+    /// The uptime at which the hold was last confirmed.
     pub confirmed: Time,
-    /// When it got the lock.
+    /// When the holder got the lock.
     pub since: Instant,
-    /// Its fencing token. The server's counter has to be at least that high.
+    /// The holder's fencing token. The server's counter has to be at least that high.
     pub token: Option<(u64, Tokens)>,
 }

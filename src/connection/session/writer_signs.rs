@@ -7,9 +7,9 @@ use crate::protocol::{Asker, Mode, announced_in};
 /// What a connection knows of writers that wait for a lock that it holds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WriterSign {
-    /// One waits, or may wait and cannot be counted.
+    /// A writer waits, or a foreign member may be waiting, and a count at the server would not show it.
     Waits,
-    /// One has pinged at this time. Only the server can tell whether it has left.
+    /// A writer has pinged at this time. Only the server can tell whether it has left since.
     Pinged(Instant),
 }
 
@@ -25,7 +25,8 @@ pub(super) struct WriterSigns {
 }
 
 impl WriterSigns {
-    /// Notes a ping. The first waiter pings once in `unavailable`, and may announce that it can be silent for longer.
+    /// Notes a ping. A writer counts as waiting for twice `unavailable`, because the first waiter pings once in that time, or for
+    /// as long as it announces that it may be silent.
     pub(super) fn note(&mut self, asker: &Asker, unavailable: Duration, now: Instant) {
         let silence = unavailable * 2;
         match asker {

@@ -1,4 +1,5 @@
-//! A member of a shared connection that finishes its reap scan after its request has ended, for the requests behind it.
+//! An *abandoned* member: a member on a shared connection whose request has ended during a reap scan. It finishes the scan, so
+//! that the requests that wait after it need not start again.
 
 use super::Membership;
 use crate::connection::session::context::Context;
@@ -6,17 +7,18 @@ use crate::connection::session::events::RequestEvent;
 use crate::protocol::{Time, hold};
 use crate::redis::transport::Transport;
 
-/// What such a member still has to report.
+/// What an abandoned member still has to report.
 #[derive(Default)]
 pub(super) struct Abandoned {
-    /// Why the lock is not granted. The next request has yet to hear that.
+    /// The events that say why the lock is not granted. They are kept for the next request.
     causes: Vec<RequestEvent>,
-    /// When it sent the removal of its entry, until the server has confirmed that.
+    /// When the member sent the removal of its entry. `None` once the server has confirmed that.
     unreserved_at: Option<Time>,
 }
 
 impl Membership {
-    /// Ends its request, but keeps looking for silent members. Returns `false`, and does nothing, if no answer is missing.
+    /// Ends the request, but stays on the lock channel to finish the reap scan. Returns `false`, and does nothing, if no pong is
+    /// missing.
     pub(in crate::connection::session) fn abandon<T: Transport>(
         &mut self,
         cx: &mut Context<T>,
@@ -40,7 +42,7 @@ impl Membership {
         self.abandoned.is_some()
     }
 
-    /// Handles the server's answer to a command that was sent at this time.
+    /// Tells the ended request that its entry is removed, if the server has answered a command sent at that time or later.
     pub(super) fn confirm_abandoned(&mut self, sent: Time) {
         if let Some(abandoned) = &mut self.abandoned
             && abandoned.unreserved_at.take_if(|at| *at <= sent).is_some()
@@ -58,7 +60,7 @@ impl Membership {
         }
     }
 
-    /// Reports why the lock is not granted. After its own request has ended, that concerns the next one.
+    /// Reports why the lock is not granted. An abandoned member keeps the event for the next request.
     pub(super) fn report_cause(&mut self, event: RequestEvent) {
         match &mut self.abandoned {
             Some(abandoned) => abandoned.causes.push(event),

@@ -19,7 +19,7 @@ use crate::redis::resp::Commands;
 use crate::redis::transport::Transport;
 
 impl Membership {
-    /// Passes an input to the hold of a request, by default its own, and sends the commands.
+    /// Passes an input to the hold of `other`, or else of the membership's own request, and sends the resulting commands.
     pub(in crate::connection::session) fn tell<T: Transport>(
         &mut self,
         mut other: Option<&mut Request>,
@@ -31,7 +31,7 @@ impl Membership {
         self.send_outputs(other, cx);
     }
 
-    /// Does the same for its own request, as a part of these commands.
+    /// Passes an input to the hold of the membership's own request, and appends the resulting commands to `commands`.
     pub(super) fn tell_within<T: Transport>(
         &mut self,
         commands: &mut Commands,
@@ -101,7 +101,7 @@ impl Membership {
         self.needs_role &= !self.request.hold.is_held();
     }
 
-    /// Lets another reader hold by this membership.
+    /// Lets another reader of this process share this membership, and hold the lock through it.
     pub(in crate::connection::session) fn let_in<T: Transport>(
         &mut self,
         reader: &mut Request,
@@ -113,7 +113,8 @@ impl Membership {
         self.report_grant(Some(reader), cx);
     }
 
-    /// Lets a request leave that has held beside its own, or before it.
+    /// Ends the hold of a request that leaves while the membership stays: a further reader, or the request that was just
+    /// replaced.
     pub(in crate::connection::session) fn let_go<T: Transport>(
         &mut self,
         request: &mut Request,
@@ -184,7 +185,7 @@ impl Membership {
         }
     }
 
-    /// Tells a request that waits for this membership if the server makes no reservations yet.
+    /// Tells `to`, which waits for this membership, until when a new master pauses, if it does.
     pub(in crate::connection::session) fn pass_on_deferral(&self, to: &Self, now: Instant) {
         if let Some(until) = self.request.deferred_until().filter(|until| now < *until) {
             to.request.notify(RequestEvent::Deferred(until));
@@ -196,7 +197,7 @@ impl Membership {
         if self.needs_times() && !self.mutation().is(Mutant::OwnTimeOnly) {
             let (observer, entry) = (&self.request.observer, self.request.entry());
             observer.meet(entry.map_or(self.id(), |entry| entry.id), announced);
-            // This warns of the difference now, and not only with the next claim.
+            // Called only for its warning about the longer time, which would otherwise not appear until the next claim.
             entry.map(|entry| observer.pause(entry));
         }
     }
@@ -205,12 +206,12 @@ impl Membership {
         self.request.entry().is_some() || self.owner.names.size().is_some()
     }
 
-    /// The time in the id of a member, unless it has no reservation.
+    /// The reservation time that a member announces in its id. `None` if the member has no reservation.
     pub(super) fn time_in(&self, id: u128) -> Option<Time> {
         if self.mutation().is(Mutant::VisitorsCount) { announced_in(id) } else { reserved_in(id) }
     }
 
-    /// Does the same for the member that a message is from.
+    /// Notes the reservation time of the member that sent this message. See [`meet`](Self::meet).
     pub(in crate::connection::session) fn meet_sender(
         &self,
         input: &protocol::Input,

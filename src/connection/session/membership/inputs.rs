@@ -20,14 +20,14 @@ use crate::redis::server::{Lane, Priority, RespStream};
 use crate::redis::transport::Transport;
 
 impl Membership {
-    /// Joins the lock channel. No other membership of this process is on it any more.
+    /// Joins the lock channel. No other membership on this connection may still be joining, waiting or holding.
     pub(in crate::connection::session) fn join_now<T: Transport>(&mut self, cx: &mut Context<T>) {
         self.contender.joins_at(self.time(cx.now));
         self.tell_phase(cx);
         if self.usage == Usage::Reserving && cx.stream.is_ready_for(&self.owner.names) {
             self.tell(None, hold::Input::Starts, cx);
             self.carry_out(Trigger::Other, cx);
-            // The entry keeps others waiting, so the join must not stay behind.
+            // The claim has been sent, and its entry keeps others waiting. So the join must not wait in the send queue.
             return cx.stream.expedite(&Lane::of(&self.owner.names), cx.now);
         }
         if self.usage == Usage::Reserving && self.phase() == Phase::Joining {
@@ -37,7 +37,7 @@ impl Membership {
         self.carry_out(trigger, cx);
     }
 
-    /// Takes back what it has queued to begin its attempt. Returns `false` if that is on its way.
+    /// Removes the commands that begin this attempt from the send queue. Returns `false` if they are already sent.
     pub(in crate::connection::session) fn withdraw_commands<T: Transport>(
         &self,
         stream: &mut RespStream<T>,
@@ -45,7 +45,7 @@ impl Membership {
         stream.withdraw(&Lane::of(&self.owner.names), Priority::Join, self.owner.serial)
     }
 
-    /// Takes back its first join and ends the request, if the join still waits to be sent. Returns whether it did.
+    /// Ends the request if its first join is still in the send queue, and removes that join. Returns whether it did.
     pub(in crate::connection::session) fn withdraw<T: Transport>(
         &mut self,
         stream: &mut RespStream<T>,
@@ -68,7 +68,8 @@ impl Membership {
         self.carry_out(trigger, cx);
     }
 
-    /// Does the same for a message on this channel. Reap scans ping only the lock channel.
+    /// Like [`handle`](Self::handle), for an input from a message on `channel`. A ping on the lock channel is marked as such,
+    /// because only there can it come from a reap scan.
     pub(in crate::connection::session) fn handle_message<T: Transport>(
         &mut self,
         channel: &[u8],
@@ -105,7 +106,8 @@ impl Membership {
         }
     }
 
-    /// Tells the request whom it meets, and what it is waiting for. The input itself can end the wait.
+    /// Tells the request that another acquire has pinged it, or why it still waits. This has to run before the contender gets the
+    /// input, which may end the wait.
     fn report_wait(&mut self, input: &Input) {
         let event = match input {
             Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) if *id == self.id() => return,
@@ -154,7 +156,8 @@ impl Membership {
         cx: &mut Context<T>,
     ) -> Option<Input> {
         use resp::Answer;
-        // These steps lie between the contender's grant and that of the hold.
+        // These replies are steps between the contender's grant and the hold's. They count as progress of the server, not as
+        // waiting for other members.
         if matches!(
             answer,
             Answer::KeysChecked(Ok(KeyCheck::Clear)) | Answer::Alive | Answer::Token(_)
@@ -162,7 +165,8 @@ impl Membership {
         {
             self.joined = Some(cx.now);
         }
-        // Other members may only wait for the end of a pause. A member that is alone claims with its grant.
+        // If there are other members, send the postponed claim now, to learn whether they only wait for a pause to end. A member
+        // that is alone claims with its grant.
         if let Answer::Joined { members, line, .. } = answer
             && self.request.put_off_claim(false)
             && (members > 1 || line > 0)
@@ -170,7 +174,7 @@ impl Membership {
             self.tell(None, hold::Input::Starts, cx);
         }
         Some(match answer {
-            // In a cluster, the slot has just moved away. With two connections, the other one reports that.
+            // In a cluster, a count of zero means that the slot has just moved away. With RESP2, the other socket reports that.
             Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,
             Answer::Joined { members: 2.., .. } if self.usage == Usage::Returning => {
                 self.ask_for_rivals(cx);
@@ -245,7 +249,7 @@ impl Membership {
         self.report_cause(RequestEvent::Hindered(what.into()));
     }
 
-    /// Reads a message. Messages of other programs are ignored.
+    /// Turns a message into an input of the contender. Returns `None` for a message that is not part of the protocol.
     pub(in crate::connection::session) fn read(
         &self,
         channel: &[u8],
@@ -301,7 +305,7 @@ impl Membership {
     }
 }
 
-/// Whether this answer shows that its sender holds the lock. A foreign member can give the same answer while it waits.
+/// Whether this pong proves that its sender holds the lock. A foreign member's pong never does: it is the same while it waits.
 fn is_of_holder(payload: &[u8]) -> bool {
     let standing = wire::read_pong(payload, 0).record.standing;
     matches!(standing, Standing::Queue { state: State::Held, .. }) && !wire::is_withheld(payload)
@@ -309,7 +313,7 @@ fn is_of_holder(payload: &[u8]) -> bool {
 
 /// Whether this answer shows that a member on the lock channel is alive and stays there.
 fn is_alive(payload: &[u8]) -> bool {
-    // Waiters of an earlier version send other messages of the line.
+    // Waiters of an earlier release send other messages to the line's channels. Those are no sign of life.
     if payload.starts_with(br#"{"line":"#) {
         return false;
     }

@@ -1,4 +1,5 @@
-//! The two lists of a reap scan. They cover only connections whose ids the waiter knows.
+//! The two `CLIENT LIST` steps of a reap scan: the first finds the suspects, and the second confirms them before the reap. Both
+//! cover only connections whose ids the waiter knows.
 //!
 //! An id is only a hint: ids start again after a restart, and a proxy may have its own. The name on the list decides.
 
@@ -76,7 +77,8 @@ impl Membership {
         self.reaping().lists.push_back(ListById { number, clients });
     }
 
-    /// Completes a list with a count of its presence channels. The reply comes after all pongs that the server has by then.
+    /// Completes a list with a count of its connections' presence channels. The reply comes after all pongs that the server has
+    /// by then, so a member that has answered in time does not look silent.
     pub(super) fn confirm(&mut self, number: u32, list: Vec<Listed>, commands: &mut Commands) {
         commands.after_messages();
         self.count_presence(&list, commands);
@@ -124,7 +126,8 @@ impl Membership {
     }
 
     pub(super) fn end_list(&mut self, number: u32, list: Option<Vec<Listed>>) -> Option<Input> {
-        // A claim may not have shown the entry of a silent holder: it visits only some, and a deferred join has none.
+        // Take the reservation times from the ids on the list. Claims alone may miss a silent holder: a claim reads only some
+        // entries, and not every join comes with a claim.
         let times = list.iter().flatten().filter_map(|one| self.time_in(one.suspect.id()?));
         if let Some(longest) = times.max() {
             self.meet(longest);
@@ -146,7 +149,8 @@ impl Membership {
         candidates
     }
 
-    /// Counts the presence channels of those that have one. The own one comes last, so that the command is never empty.
+    /// Counts the presence channels of the listed connections that have one. This connection's channel is added last, so that the
+    /// command is never empty.
     pub(super) fn count_presence(&self, list: &[Listed], commands: &mut Commands) {
         let with_presence = list.iter().map(|one| one.suspect).filter(|one| one.has_presence());
         let ids = with_presence.filter_map(|one| one.id()).chain([self.connection_id()]);

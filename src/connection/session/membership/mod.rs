@@ -40,7 +40,6 @@ use crate::redis::transport::Transport;
 const UNCHECKED_SILENCE: Duration = Duration::from_secs(20);
 const LEAST_SILENCE: Duration = Duration::from_secs(1);
 
-/// One membership on one connection.
 pub(crate) struct Membership {
     contender: Contender,
     timeouts: HoldTimeouts,
@@ -49,36 +48,38 @@ pub(crate) struct Membership {
     owner: Owner,
     /// The contender's time zero.
     epoch: Instant,
-    /// When the server answered its first join, or a later step that needs no other member.
+    /// When the server answered the first join, or later made progress that depends on no other member.
     joined: Option<Instant>,
     /// The database of the connection, from the first command on.
     database: i64,
     /// The server's id of the connection, if the login has told it.
     client_id: Option<u64>,
-    /// The ids of other members' connections. Unlike the roster, they outlast a ping that gets no answer.
+    /// The server's ids of other members' connections. Unlike the roster, this keeps a member that misses a ping, so that a reap
+    /// scan can list it by id.
     clients: BTreeMap<HolderId, u64>,
-    /// `None` until it is on a connection.
+    /// `None` until the membership is added to a session.
     list_cache: Option<Arc<dyn SharedListCache>>,
     fault: Option<Fault>,
     usage: Usage,
-    /// Whether it has relied on an earlier answer about the server's role. Its grant then needs a recent one.
+    /// Whether commands have relied on an old answer about the server's role. The grant then needs a recent answer, because the
+    /// server may have become a replica.
     needs_role: bool,
-    /// Whether it has sent a join of which the requests of its lock do not know yet.
+    /// Whether a join was sent for which the lock's requests have not yet got `RequestEvent::Joins`.
     pub(super) has_untold_join: bool,
-    /// Whether it is subscribed to the events channel.
+    /// Whether the membership is subscribed to the events channel.
     follows_events: bool,
-    /// Whether it is subscribed to the channel of the waiting readers.
+    /// Whether the membership is subscribed to the channel of the waiting readers.
     is_waiting_reader: bool,
-    /// The other mode, if a membership with that one was still leaving when this one joined. If the server refuses that leave, the
-    /// connection must not stay a reader without being a member: other readers would then overlook a writer.
+    /// The mode of an earlier membership that was still leaving when this one joined, if that mode differs. This one then leaves
+    /// that mode's channel too, in case the server refuses the earlier leave. A connection that stayed a reader without being a
+    /// member would make other readers overlook a writer.
     pub(super) earlier_mode: Option<Mode>,
-    /// Whether the server has refused its leave, so that it is still a member.
+    /// Whether the server has refused the leave, so that the connection is still on the lock channel.
     pub(super) is_leave_refused: bool,
-    /// Whether it has a seat.
     has_seat: bool,
-    /// Whether its latest join has kept its place in the line.
+    /// Whether the latest join is a visit, during which the waiter keeps its place in the line.
     is_visitor: bool,
-    /// Whether the connection shows others that it is the turn of foreign members.
+    /// Whether the connection is subscribed to the channel that tells others to let foreign members go first.
     marks_turn: bool,
     /// Whether the contender has found that other members come first.
     is_queued: bool,
@@ -87,9 +88,9 @@ pub(crate) struct Membership {
     verifying: VecDeque<(u32, Instant)>,
     /// When the verification was sent that has just come back.
     verified: Option<Instant>,
-    /// `None` until there were silent members. So a membership that meets none is small.
+    /// `None` until the first reap scan. Boxed, so that a membership that meets no silent member stays small.
     reaping: Option<Box<Reaping>>,
-    /// `None` until it stays on the lock channel without its request.
+    /// `Some` while the member finishes a reap scan after its request has ended.
     abandoned: Option<Box<Abandoned>>,
 }
 
@@ -136,11 +137,11 @@ impl Membership {
         self.usage
     }
 
-    /// After how much silence the system may close the connection. Health checks find a fault earlier, and one lost
-    /// packet must not be enough.
+    /// After how much silence the operating system may close the socket. The limit is generous, because health checks find a
+    /// fault earlier, and one lost packet must not end the connection.
     pub(crate) fn silence_limit(&self) -> Duration {
         let limit = match self.timeouts {
-            // The system would end the connection with a reset, which must not cut the grace short.
+            // The system ends the connection with a reset, which frees the lock. That must not happen before the grace is over.
             HoldTimeouts::Session { .. } => self.timeouts.reap_after() * 2,
             HoldTimeouts::Checks { .. } => {
                 self.timeouts.believed_for().unwrap_or(UNCHECKED_SILENCE)
@@ -157,17 +158,15 @@ impl Membership {
         self.contender.mutation()
     }
 
-    /// The attempt that it serves.
     pub(crate) fn attempt(&self) -> AttemptId {
         self.request.attempt()
     }
 
-    /// Sets the serial number that marks its commands.
     pub(super) fn set_serial(&mut self, serial: u64) {
         self.owner.serial = serial;
     }
 
-    /// Moves it to a shared connection. See [`Contender::move_to_shared_connection`].
+    /// See [`Contender::move_to_shared_connection`].
     pub(super) fn move_to_shared_connection(&mut self, shared_id: SharedConnectionId) {
         self.contender.move_to_shared_connection(shared_id);
     }
@@ -184,13 +183,13 @@ impl Membership {
         self.contender.wants()
     }
 
-    /// Whether another request of this process can hold by this membership.
+    /// Whether the request of `other` can hold the lock through this membership, without joining itself.
     pub(super) fn lets_in(&self, other: &Self) -> bool {
         self.contender.lets_in(&other.contender)
             && self.request.hold.vouches_for(&other.request.hold)
     }
 
-    /// Whether it is a reader that does not hold yet, and knows of no member that comes first.
+    /// Whether this is a reader that does not hold yet, and knows of no member or entry that comes first.
     pub(super) fn is_undecided_reader(&self) -> bool {
         let is_blocked =
             self.is_queued && self.phase() != Phase::Held || self.request.hold.is_blocked();
@@ -210,17 +209,16 @@ impl Membership {
         self.contender.has_rivals()
     }
 
-    /// What it has heard of writers on other connections.
     pub(super) fn writer_sign(&self, now: Instant) -> Option<WriterSign> {
         self.writer_signs.at(now)
     }
 
-    /// Whether it counts as a waiter that comes before the other requests of its connection.
+    /// Whether this membership counts as a waiter when the later requests on its connection are told their places.
     pub(super) fn is_waiter(&self) -> bool {
         self.phase() != Phase::Held && !self.is_abandoned()
     }
 
-    /// Whether it has come through the line.
+    /// Whether the member has come through the line.
     pub(super) fn has_ticket(&self) -> bool {
         self.contender.ticket().is_some()
     }
@@ -234,7 +232,7 @@ impl Membership {
         self.fault = Some(fault);
     }
 
-    /// Whether the server has not answered anything yet.
+    /// Whether the attempt still waits for the reply to its first join, or for its first ticket.
     pub(super) fn joins_first(&self) -> bool {
         match self.contender.phase() {
             Phase::Joining | Phase::BackedOff => self.contender.ping_number() == 0,
@@ -247,23 +245,23 @@ impl Membership {
         self.contender.phase()
     }
 
-    /// When the server answered its first join, or a later step that needs no other member. `None` before that.
+    /// When the server answered the first join, or later made progress that depends on no other member. `None` before that.
     pub(super) fn joined(&self) -> Option<Instant> {
-        // The repetitions of a claim are steps of the server too.
+        // While the request's place waits for the reply to a claim, the attempt still waits for the server, and not for others.
         if self.request.has_untold_place() { None } else { self.joined }
     }
 
-    /// The next timer of the contender.
     pub(super) fn next_timer(&self) -> Option<(Instant, Timer)> {
         let (at, timer) = self.contender.next_timer()?;
         self.epoch.checked_add(at).map(|at| (at, timer))
     }
 
-    /// When the verification was sent that has just come back, if one has.
+    /// If a verification has just come back and proves the hold, returns when it was sent.
     pub(super) fn take_verified<T: Transport>(&mut self, cx: &mut Context<T>) -> Option<Instant> {
         let sent = self.verified.take()?;
         cx.stream.note_returned(sent, cx.now);
-        // Behind an old ping, the message confirms nothing. The loss follows after this read.
+        // If the process was stopped, the same read may have held a ping that is now answered too late, or the deadline may have
+        // passed. The verification then proves nothing, and the loss is reported after this read.
         let deadline = Deadline::after(cx.stream.confirmation.confirmed(), self.timeouts);
         let is_over = cx.stream.confirmation.is_reapable()
             || deadline.has_passed(cx.stream.timeline.time(cx.now));
@@ -275,14 +273,14 @@ impl Membership {
         self.send(Priority::Urgent, cx, Commands::alive);
     }
 
-    /// Tells whether a ticket is of use while it waits for the other memberships of this process. Readers never go into
-    /// the line, and an acquire that does not wait gives up at once.
+    /// Whether a ticket is useful while this membership waits for others on its connection. Readers never enter the line, and an
+    /// acquire that does not wait gives up at once.
     pub(super) fn needs_ticket(&self) -> bool {
         self.wants() == Mode::Exclusive && !self.contender.timing().non_blocking
     }
 
-    /// Draws its ticket now, although it joins only after the other memberships of this process. So its place in the
-    /// line depends on the time at which it came.
+    /// Draws a ticket now, although this membership joins only after the earlier ones on its connection. Otherwise waiters of
+    /// other processes that came later would get ahead of it in the line.
     pub(super) fn draw_early<T: Transport>(&self, cx: &mut Context<T>) {
         self.send(Priority::Join, cx, |commands| commands.draw_ticket(&self.owner.names));
     }
@@ -316,12 +314,12 @@ impl Membership {
         self.owner.names.token_channel(self.contender.reply_to(number))
     }
 
-    /// The id in the name of its connection.
+    /// The id in the name of the member's connection.
     fn connection_id(&self) -> u128 {
         self.contender.shared_id().map_or(self.id().0, |shared_id| shared_id.0)
     }
 
-    /// The channel that shows that its connection is on the lock channel. On an unshared connection, this is also the
+    /// The channel that shows that the member's connection is on the lock channel. On an unshared connection, this is also the
     /// response channel of ping 0.
     pub(super) fn presence_channel(&self) -> Name<'_> {
         self.owner.names.token_channel(self.connection_id())

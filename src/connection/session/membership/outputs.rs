@@ -32,7 +32,8 @@ impl Membership {
             priority = priority.min(priority::of_output(&output, trigger));
             match output {
                 Output::AskAlive if !cx.stream.has_room() => {
-                    // The time in the send queue is no silence of the members. The reply to the `PING` marks its end.
+                    // The ping has to wait in the send queue, and that time must not count as silence of the members. So the
+                    // liveness check is timed from the reply to a `PING` that follows it.
                     self.ask_alive_channel(&mut commands);
                     commands.alive();
                     self.contender.liveness_check_sent(None);
@@ -55,8 +56,9 @@ impl Membership {
                         self.tell_within(&mut commands, input, cx);
                     }
                     let after = hold::Input::after(&output);
-                    // A ping that comes after a refused leave has its look after the entry, too. Without a pong its sender
-                    // would reap the connection.
+                    // A member that leaves an entry behind stays silent, so that others check the keys again. After a refused
+                    // leave it has to answer, or the asker would reap the connection. That is safe: such an asker checks the keys
+                    // after the entry was stored.
                     let is_silent = matches!(output, Output::Pong { .. } | Output::Leave)
                         && !self.is_leave_refused
                         && self.request.hold.is_silent(cx.stream.timeline.time(cx.now));
@@ -75,8 +77,9 @@ impl Membership {
         cx.stream.keep(commands);
     }
 
-    /// With RESP2, a round trip passes between leaving the line for a seat and the own call. Another member's call could bring
-    /// in the next waiter meanwhile, and with a slower clock that one would have the lower id. So it hears of this id first.
+    /// Tells the next waiter in the line this member's id, before this member leaves the line for a seat. With RESP2, a round
+    /// trip passes between that leave and this member's own call. Another member could call the next waiter meanwhile, which with
+    /// a slower clock would pick a lower id and go first.
     fn tell_successor(&self, commands: &mut Commands) {
         if let (Phase::Waiting, Some(own)) = (self.phase(), self.contender.ticket())
             && !self.contender.is_visiting()
@@ -86,7 +89,8 @@ impl Membership {
         }
     }
 
-    /// The next output of the contender. Members that an earlier output has found lead to more.
+    /// The next output of the contender. If there is none, but the list cache has shown new members, the contender is told of
+    /// them first.
     fn next_output(&mut self, now: Instant) -> Option<Output> {
         let next = self.contender.next_output();
         if next.is_none() && self.take_news() {
@@ -96,7 +100,6 @@ impl Membership {
         next
     }
 
-    /// Tells the hold the phase of the contender.
     pub(super) fn tell_phase<T: Transport>(&mut self, cx: &mut Context<T>) {
         if self.request.hold.phase() != self.phase() {
             self.tell(None, hold::Input::Phase(self.phase()), cx);
@@ -125,7 +128,7 @@ impl Membership {
         match output {
             Output::Join { seated, .. } => self.join(seated, commands),
             Output::TakeSeat => {
-                // A ping follows, so it needs the events, too.
+                // The member pings next, and from then on has to hear when others leave. So subscribe to the events too.
                 commands.subscribe(&[names.seats(), names.events().into()]);
                 (self.has_seat, self.follows_events) = (true, true);
             }
@@ -133,7 +136,8 @@ impl Membership {
             Output::LeaveForLine { known } => {
                 commands.leave(&self.channels());
                 self.clear_name(commands);
-                // A call must not miss a visitor, not even for a round trip.
+                // The leave has also ended a visitor's subscriptions in the line. Renew them in the same batch, or a call could
+                // skip it.
                 if self.is_visitor {
                     commands.subscribe(&self.line_channels());
                 }
@@ -176,7 +180,8 @@ impl Membership {
             Output::LookForTurn => commands.look_for_turn(names),
             Output::Pong { .. } if is_silent => {}
             Output::Pong { to, answer } => {
-                // Members would take a visitor with a ticket for a called waiter, and have the next one follow it.
+                // A visitor hides its ticket. Other members would take it for a called waiter, and have the next waiter follow
+                // it.
                 let hides_ticket = self.is_visitor && trigger == Trigger::LockChannel;
                 let ticket = self.contender.ticket().filter(|_| !hides_ticket);
                 let (channel, payload) =
@@ -191,7 +196,7 @@ impl Membership {
                     ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
                 }
             }
-            // The hold decides whether it counts.
+            // The acquire is not told here: the hold decides whether the contender's grant counts.
             Output::Granted => {
                 self.joined = Some(now);
                 if std::mem::take(&mut self.is_waiting_reader) {
@@ -238,8 +243,8 @@ impl Membership {
     }
 
     fn join(&mut self, seated: bool, commands: &mut Commands) {
-        // On a shared connection, other requests can hold by this membership. So it has to know which other members
-        // wait. A writer with a seat is about to ping.
+        // Follow the events from the start in two cases. On a shared connection, further requests may hold through this
+        // membership, so it has to know which other members still wait. And a writer with a seat is about to ping.
         self.follows_events = seated || self.contender.shared_id().is_some();
         self.has_seat = seated;
         self.is_visitor = self.contender.is_visiting();
@@ -253,7 +258,7 @@ impl Membership {
         }
         let channels = self.channels();
         match self.contender.wants() {
-            // A waiter from the line pings at once, and its ping counts the members.
+            // A waiter from the line needs no count with its join: it pings at once, and the ping counts the members.
             _ if self.phase() == Phase::Waiting => commands.subscribe(&channels),
             Mode::Exclusive => {
                 commands.join(&channels, names.mode_channel(Mode::Shared), names.line())
@@ -280,7 +285,8 @@ impl Membership {
         }
     }
 
-    /// Asks the members on the lock channel as an observer. The answers come to the channel of the own ticket, or of its block.
+    /// Sends a liveness check: a ping as an observer. The pongs come to the channel of this waiter's ticket, or of its block of
+    /// tickets.
     fn ask_alive_channel(&self, commands: &mut Commands) {
         if let Some((asked, ticket)) = self.contender.liveness_check() {
             self.ask_as_observer(asked, Names::ticket_token(ticket), commands);
@@ -302,8 +308,8 @@ impl Membership {
         channels.extend(self.earlier_mode.map(|mode| self.owner.names.mode_channel(mode)));
         commands.leave(&channels);
         self.say_left(if is_silent { HolderId::NOBODY } else { self.id() }, commands);
-        // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off takes its seat
-        // anew.
+        // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off has left its seat too,
+        // and takes it again after its name is cleared.
         self.clear_name(commands);
         if self.has_seat && self.contender.phase() == Phase::BackingOff {
             commands.subscribe(&[self.owner.names.seats()]);
@@ -346,7 +352,7 @@ impl Membership {
         commands: &mut Commands,
     ) {
         let mut channels = Vec::new();
-        // From now on, it has to know when members leave.
+        // A member that pings has to hear from then on when others leave.
         if !std::mem::replace(&mut self.follows_events, true) {
             channels.push(self.owner.names.events().into());
         }

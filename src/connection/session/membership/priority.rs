@@ -6,7 +6,7 @@ use crate::redis::server::Priority;
 /// What has led to the outputs of a contender.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trigger {
-    /// The attempt begins, and has claimed nothing.
+    /// The attempt begins and has claimed nothing, so its commands can still be withdrawn.
     Start,
     Timer,
     /// A message on the lock channel. A reap scan may wait for the pong.
@@ -23,7 +23,8 @@ pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
             Output::ListMembers | Output::Join { .. } | Output::Leave | Output::LeaveLine { .. },
             _,
         ) => Priority::Urgent,
-        // A scan repeats its notes and pings. Its second list must not go out of date behind those of other scans.
+        // These steps of a reap scan are repeated anyway, so they can wait. If they were urgent, they would delay other scans'
+        // lists until those are out of date.
         (Output::Note { .. } | Output::FindMembers, _) | (_, Trigger::Timer) => Priority::Poll,
         _ => Priority::Urgent,
     }

@@ -1,4 +1,4 @@
-//! The commands of a reap scan beside its lists, and their replies.
+//! The commands of a reap scan other than its lists, and their replies: presence checks, notes and `CLIENT KILL`.
 
 use std::time::Duration;
 
@@ -76,7 +76,7 @@ impl Membership {
             "closing a connection that does not answer"
         );
         commands.kill(suspect.client);
-        // Not after the answer: the acquire, or its process, may have ended by then.
+        // Remove the note without waiting for the reply to the kill: the acquire, or its process, may have ended by then.
         if let Some(id) = suspect.announced().and(suspect.id()) {
             commands.remove_note(&self.owner.names, id, None);
         }

@@ -11,7 +11,8 @@ use crate::redis::transport::Transport;
 impl Membership {
     /// Lets a holder that returns ask who else is there. Members that do not see reservations may have taken the lock.
     pub(super) fn ask_for_rivals<T: Transport>(&self, cx: &mut Context<T>) {
-        // Waiters take this ping as proof of a holder. If the hold has ended, a try in a pause would be refused for nothing.
+        // Do not ping if the hold has ended. Waiters take this ping as proof of a holder, so an acquire that does not wait would
+        // be told "locked" during a pause in which nobody holds the lock.
         if self.phase() != Phase::Held {
             return;
         }
@@ -25,8 +26,9 @@ impl Membership {
         });
     }
 
-    /// Lets the subscription of a holder that has returned keep this member out again, and not only its reservation.
-    /// `is_alone` says that no further request holds by this membership.
+    /// Handles the ping of another holder that has returned. This member has to ping again before it holds, and gives back a
+    /// grant that it has not reported. So the returned holder's subscription keeps it out again, and not only the reservation.
+    /// `is_alone` says that no further request shares this membership.
     pub(in crate::connection::session) fn meet_returned<T: Transport>(
         &mut self,
         is_alone: bool,

@@ -8,7 +8,7 @@ use crate::connection::session::list_cache::Demand;
 use crate::protocol::Suspect;
 use crate::protocol::client_list::{Account, Listed};
 
-/// Questions about silent members, in the order of the server's answers.
+/// The state of a membership's reap scans. Each queue has the open questions of one kind, in the order of the server's replies.
 #[derive(Default)]
 pub(super) struct Reaping {
     /// The number of the latest list. Only that one belongs to the present scan.
@@ -19,11 +19,12 @@ pub(super) struct Reaping {
     pub(super) counts: VecDeque<Presence>,
     /// The user and the database of this connection.
     pub(super) account: Option<Account>,
-    /// The connections that can remove a note of this one, by the latest list.
+    /// The connections on the latest list that have this one's user and database. Only they get notes, because others may be
+    /// unable to remove them.
     pub(super) with_same_keys: Vec<u64>,
-    /// The connections whose notes the server has yet to judge.
+    /// The suspects for which the server has yet to say whether their note is old enough for a reap.
     pub(super) noted: VecDeque<Suspect>,
-    /// The members whose connections the server has to end.
+    /// The suspects whose `CLIENT KILL` has no reply yet.
     pub(super) killed: VecDeque<Suspect>,
     pub(super) search: Search,
     /// How often the attempt has got more time because it had to wait for the list cache.
@@ -32,30 +33,30 @@ pub(super) struct Reaping {
 
 pub(super) struct ListById {
     pub(super) number: u32,
-    /// Sorted.
+    /// The ids that were asked for, sorted for a binary search.
     pub(super) clients: Vec<u64>,
 }
 
-/// The use of the list cache. It begins anew when all members have answered.
+/// A waiter's search for silent members in the list cache. It is reset whenever a reap scan begins or ends.
 #[derive(Default)]
 pub(super) struct Search {
     /// The number of the latest full list that the waiter has read.
     pub(super) cached_list: u64,
     /// The members of this lock in that full list.
     pub(super) found: Vec<Listed>,
-    /// Whether the present scan has not asked for some of them.
+    /// Whether `found` has members that the present scan has not listed yet.
     pub(super) has_news: bool,
     /// Since when the waiter demands a newer full list.
     pub(super) waits_since: Option<Instant>,
-    /// When it looks next whether that has come.
+    /// When the waiter next looks whether the newer full list has come.
     pub(super) next_look: Option<Instant>,
-    /// The revision of the client's sweeps at which there was no room for one of this waiter.
+    /// If the rate limit has refused this waiter a sweep: the revision of the client's `Sweeps` at that time.
     pub(super) refused_sweep: Option<u64>,
     /// The demand that the session has yet to pass on.
     pub(super) demand: Option<Demand>,
-    /// The time between demands. `None` until a demanded full list has had no news.
+    /// The growing time between demands for a full list. `None` until a demanded list has shown no new member.
     pub(super) gap: Option<Backoff>,
-    /// The earliest time for the next demand, after such a full list.
+    /// The earliest time for the next demand, after a full list that showed no new member.
     pub(super) next_demand: Option<Instant>,
     /// Since when the scan waits for a full list as its second list.
     pub(super) relists_since: Option<Instant>,
@@ -65,8 +66,8 @@ pub(super) struct Search {
 pub(super) enum Presence {
     /// To see which connections of the list with this number are on the lock channel.
     Listed(u32, Vec<Listed>),
-    /// To see the same for connections of the list cache.
+    /// To see which connections from the list cache are on the lock channel.
     Found(Vec<Listed>),
-    /// To see whether these get a ping.
+    /// To see whether these suspects are still on the lock channel, and so receive the ping.
     Pinged(Vec<Suspect>),
 }

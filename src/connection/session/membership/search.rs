@@ -1,7 +1,7 @@
 //! A waiter looks in the list cache for members whose ids it does not know.
 //!
-//! The waiter polls for a new full list, so no connection has to wake another. An old full list can delay a reap, but
-//! cannot cause one: the second list decides.
+//! The waiter polls for a new full list, so no connection has to wake another. An old full list can delay a reap, but cannot
+//! cause a wrong one, because the scan lists each suspect again before it reaps.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,13 +20,14 @@ use crate::redis::resp::{Commands, rule};
 use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
-/// The time after a full list without news. A subscriber without a member's name is
-/// never found.
+/// How long to wait for the next full list after one that showed no new member. The wait grows, because a subscriber without a
+/// member's name is never found, and would otherwise cost the server lists all the time.
 const AFTER_MISS: Backoff = Backoff::from_millis(1_000, 16_000);
-/// So many shared connections go on the first list without a sweep, which saves a short attempt a second scan.
+/// Up to this many shared connections go straight on a scan's first list, without a sweep (see `sweeps.rs`). That saves a short
+/// attempt a second scan.
 const FEW_SHARED: usize = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// A full list has this time for its own round trip. Only the rest counts as the age of a second list.
+/// When a full list serves as a scan's second list, up to this much time for fetching it does not count towards its age.
 const DELIVERY: Duration = Duration::from_secs(1);
 
 impl Membership {
@@ -120,7 +121,7 @@ impl Membership {
         }
     }
 
-    /// Whether a sweep is under way, or has to wait for room.
+    /// Whether a sweep is under way, or still held back by the rate limit.
     fn awaits_sweep(&mut self, now: Instant) -> bool {
         let refused_at = self.reaping().search.refused_sweep;
         refused_at.is_some_and(|at| {
@@ -138,7 +139,7 @@ impl Membership {
                     || finds.contains(&one.suspect)
                     || search.found.contains(one)
             });
-            // The rest of the full list is still unread.
+            // Only a part of the full list is counted. Mark the list as unread, so that the rest is swept later.
             (search.refused_sweep, search.cached_list) = (Some(revision), 0);
         }
         self.count_presence(&list, commands);
@@ -161,7 +162,8 @@ impl Membership {
         search.found = list;
     }
 
-    /// On a server that cannot list by id, the second list is a full list that was asked for after the members' time was over.
+    /// Makes a scan's second list on a server that cannot list by id. That takes a full list that was asked for at `since` or
+    /// later, when the suspects' time to answer was over.
     fn relist(&mut self, since: Instant, now: Instant, commands: &mut Commands) {
         let (name, number) = (self.connection_name(), self.reaping().list);
         let counts = |cached_list: &Arc<CachedClientList>| {
@@ -174,7 +176,7 @@ impl Membership {
         let mut list = self.others_of(&cached_list);
         let search = &mut self.reaping().search;
         search.found.retain(|one| list.contains(one));
-        // The next scan may need other members of this full list.
+        // Mark the full list as unread, because the next scan may need its other members.
         (search.relists_since, search.cached_list) = (None, 0);
         let suspects = self.contender.suspects_on_trial().unwrap_or_default();
         list.retain(|one| suspects.contains(&one.suspect));
@@ -220,8 +222,8 @@ impl Membership {
         Some(cached_list)
     }
 
-    /// Gives a short attempt back the time that it has waited for the list cache. Otherwise a TLS handshake or a distant
-    /// server could keep it from ever leaving a note. It needs two full lists at most.
+    /// Gives a short attempt back the time that it has waited for the list cache. Otherwise a TLS handshake or a distant server
+    /// could use up every attempt before it leaves a note. This happens twice at most, because a scan needs no more full lists.
     fn discount_wait(&mut self, since: Instant, now: Instant) {
         if self.reaping().discounts < 2 {
             self.reaping().discounts += 1;
