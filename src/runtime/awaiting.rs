@@ -1,5 +1,5 @@
-//! Which thread waits for the callback of which other one. Callbacks may call every function, so such waits can form a
-//! circle.
+//! Records which thread waits for a callback on which other thread. Callbacks may call every function of the library, so such
+//! waits could form a circle and deadlock.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -12,11 +12,12 @@ type Waits = Mutex<HashMap<ThreadId, ThreadId>>;
 
 static WAITS: PerProcess<Waits> = PerProcess::new();
 
-/// The wait of this thread for another one, until it is dropped.
+/// Records that this thread waits for another one, until the value is dropped.
 pub(crate) struct Awaiting(&'static Waits);
 
 impl Awaiting {
-    /// `None` if the wait would never end: `other` is this thread, or waits for it, directly or through others.
+    /// Records a wait for `other`. Returns `None` if the wait would deadlock: `other` is this thread, or waits for it, directly
+    /// or through others.
     pub(crate) fn begin(other: ThreadId) -> Option<Self> {
         let (waits, _) = WAITS.get_or_make(|_| true, || Ok(Waits::default())).ok()?;
         let (own, mut known) = (thread::current().id(), lock(waits));

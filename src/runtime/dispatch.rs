@@ -16,18 +16,19 @@ static JOBS: PerProcess<Sender<Job>> = PerProcess::new();
 /// The thread that runs the jobs.
 static THREAD: PerProcess<ThreadId> = PerProcess::new();
 
-/// Begins to wait for a callback that is running. `None` if that callback waits for the calling thread, or runs on it.
+/// Records that the calling thread waits for a running callback. Returns `None` if that would deadlock, because the callback
+/// waits for the calling thread or runs on it.
 pub(crate) fn await_dispatch() -> Option<Awaiting> {
     let none = || Err(Error::new(Status::Internal, "no callback has run"));
     Awaiting::begin(*THREAD.get_or_make(|_| true, none).ok()?.0)
 }
 
-/// Starts the thread before its first job. When a lock is lost, the process may be at its limit of threads.
+/// Starts the dispatch thread ahead of its first job. By the time a lock is lost, the process may be unable to start threads.
 pub(crate) fn prepare_dispatch() {
     let _ = jobs();
 }
 
-/// Runs a job on the dispatch thread. If that cannot start now, the jobs wait for it in their order.
+/// Runs a job on the dispatch thread. If that thread cannot start yet, the jobs wait for it in order.
 pub(crate) fn dispatch(job: Job) {
     if !jobs().is_ok_and(|jobs| jobs.send(job).is_ok()) {
         log::error!("a callback is not called: its thread is gone");

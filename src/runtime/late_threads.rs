@@ -40,7 +40,8 @@ struct LateThread {
 
 impl LateThread {
     fn schedule(name: &'static str, work: Work) -> Result<()> {
-        // If the keep-alive thread does not run yet, no lock depends on the work. The first acquire starts that thread.
+        // Do not start the keep-alive thread for this. If it does not run yet, no lock depends on the work, and the first acquire
+        // starts it.
         let keep_alive = KeepAlive::get_unstarted()?;
         let key = keep_alive.new_key();
         let late = Arc::new(Self { name, work, timer: Mutex::new(Timer::new(&keep_alive, key)) });

@@ -35,7 +35,7 @@ pub(crate) struct KeepAlive {
     poller: Poller,
     tasks: Mutex<BTreeMap<usize, Arc<dyn Task>>>,
     timers: Mutex<Timers>,
-    /// Kept while there are tasks, so that a process without a client has no open sockets.
+    /// Socket pairs for wakers. They are kept only while there are tasks, so that a process without a client has no open sockets.
     pub(crate) spare_pairs: Arc<SparePairs>,
     pub(crate) check_phases: CheckPhases,
     next_key: AtomicUsize,
@@ -70,7 +70,7 @@ impl KeepAlive {
             *begun = true;
             return Ok(());
         };
-        // It does not count as dead: each replacement would leave the descriptors of a poller open.
+        // Do not set `dead`. The next call would then make a new `KeepAlive`, and leak the descriptors of this one's poller.
         let tasks: Vec<_> = lock(&self.tasks).values().cloned().collect();
         drop(begun);
         for task in tasks {
@@ -93,7 +93,6 @@ impl KeepAlive {
         }))
     }
 
-    /// A new key for a task.
     pub(crate) fn new_key(&self) -> usize {
         self.next_key.fetch_add(1, Ordering::Relaxed)
     }
@@ -101,7 +100,7 @@ impl KeepAlive {
     /// Begins to serve a task. Fails if the thread has died.
     pub(crate) fn register(&self, key: usize, task: Arc<dyn Task>) -> Result<()> {
         let mut tasks = lock(&self.tasks);
-        // `die` sets this before it looks at the tasks. So it finds all that were added before.
+        // `die` sets `dead` before it locks the tasks. So a new task is either refused here, or abandoned by `die`.
         if self.dead.load(Ordering::Acquire) {
             return Err(Error::new(Status::Internal, "the keep-alive thread has just died"));
         }
@@ -152,14 +151,15 @@ impl KeepAlive {
 
     /// Cancels [`arm`](Self::arm).
     pub(crate) fn disarm(&self, key: usize, sockets: &Sockets) -> std::io::Result<()> {
-        // The system reports the end of a connection even then, but in this mode only once.
+        // The system reports a closed connection even if no event is wanted. `Oneshot` keeps it from doing so again and again.
         self.watch(sockets, [Event::none(key); 2], PollMode::Oneshot)
     }
 
-    /// Calls a task again after this time, and not for what is ready now. Only the keep-alive thread may ask for this.
+    /// Ignores a task's ready sockets and due timer, and calls the task again after `span`. Only for the keep-alive thread
+    /// itself.
     pub(crate) fn put_off(&self, key: usize, sockets: &Sockets, span: Duration) {
         let tasks = lock(&self.tasks);
-        // The sockets of a task that has ended may belong to another one by now.
+        // If the task has ended, its descriptors may have been reused by another task, which must not be disarmed.
         if tasks.contains_key(&key) {
             // This fails if the task has just removed its sockets.
             let _ = self.disarm(key, sockets);
@@ -217,7 +217,7 @@ impl KeepAlive {
         }
     }
 
-    /// A panic ends only the task in which it happens.
+    /// Lets one task work. A panic ends only that task.
     fn poll(&self, key: usize) {
         let task = lock(&self.tasks).get(&key).cloned();
         let Some(task) = task else {
@@ -230,7 +230,6 @@ impl KeepAlive {
     }
 }
 
-/// The timer of one task.
 pub(crate) struct Timer {
     keep_alive: Arc<KeepAlive>,
     key: usize,
@@ -249,8 +248,8 @@ impl Timer {
         self.at = at;
     }
 
-    /// Makes the timer fire by this time. It can fire earlier: if threads acquire and release locks all the time, a call
-    /// of the task that finds nothing to do costs less than a change of the timer for each of them.
+    /// Makes the timer fire at `at` or earlier: it is never moved to a later time. If a program acquires and releases in a loop,
+    /// one needless call of the task costs less than moving the timer for every acquire.
     pub(crate) fn bring_forward(&mut self, at: Option<Instant>) {
         if at.is_some_and(|at| self.at.is_none_or(|set| at < set)) {
             self.set(at);

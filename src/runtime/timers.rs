@@ -39,7 +39,7 @@ impl Timers {
         oversleeps
     }
 
-    /// Replaces the timer of a task, if that is due, by one call after this time.
+    /// Schedules one call of a task after `span`. If the task's timer is already due, this call replaces it.
     pub(super) fn put_off(&mut self, key: usize, span: Duration) {
         let now = Instant::now();
         if let Some(&timer) = self.due.range(..=(now, key)).find(|(_, own)| *own == key) {
@@ -51,8 +51,8 @@ impl Timers {
     /// How long the thread can sleep now. `None` means without a limit.
     pub(super) fn sleep_span(&mut self) -> Option<Duration> {
         let now = Instant::now();
-        // A program that acquires and releases a lock in a loop sets and unsets a distant timer each time. One wake-up
-        // for a timer that is gone costs less than one for each new timer.
+        // Keep the planned wake-up even if its timer is gone. A program that acquires and releases in a loop sets and unsets a
+        // distant timer each time, and each new timer would otherwise have to wake the thread.
         let stale = self.sleeps_until.filter(|until| *until > now);
         let first = self.due.first().map(|(at, _)| *at);
         self.sleeps_until =
@@ -71,8 +71,8 @@ impl Timers {
     }
 }
 
-/// Gives each connection the phase of its health checks. Connections that were opened one after the other get the same
-/// one: they share a wake-up of the thread and of the server, and they lie side by side in memory.
+/// Gives each connection a phase: where in the interval its health checks fall. Connections that are opened one after the other
+/// get the same phase. Their checks then share one wake-up of the thread and of the server, and touch neighbouring memory.
 pub(crate) struct CheckPhases(AtomicU32);
 
 impl CheckPhases {

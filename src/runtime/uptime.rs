@@ -5,14 +5,14 @@ use std::time::Duration;
 
 #[cfg(all(any(target_os = "linux", target_os = "android"), not(like_macos)))]
 const CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
-/// On macOS this one counts suspends. Other systems may leave them out.
+/// On macOS this clock goes on while the machine is suspended. On other systems it may stop.
 #[cfg(not(all(any(target_os = "linux", target_os = "android"), not(like_macos))))]
 const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
 
 /// The time since the start of the machine.
 pub(crate) fn uptime() -> Duration {
-    // rustix would bypass the C library, through which `Instant` reads. A program that replaces the clocks there, as
-    // libfaketime does, has to change both.
+    // Call the C library, as `Instant` does, and not rustix, which bypasses it. Otherwise a tool that replaces the C library's
+    // clocks, such as libfaketime, would change only one of the two clocks.
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is a valid place for the result.
     unsafe { libc::clock_gettime(CLOCK, &mut time) };
@@ -26,12 +26,11 @@ pub struct AtomicUptime {
 }
 
 impl AtomicUptime {
-    /// Moves it to this time, unless it is already later.
+    /// Moves the uptime forward to `at`. An earlier `at` has no effect.
     pub(crate) fn advance(&self, at: Duration) {
         self.nanos.fetch_max(at.as_nanos().try_into().unwrap_or(0), Ordering::AcqRel);
     }
 
-    /// Begins again at zero.
     pub(crate) fn reset(&self) {
         self.nanos.store(0, Ordering::Release);
     }

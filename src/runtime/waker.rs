@@ -24,12 +24,12 @@ struct Pair {
     receiver: OwnSocket,
 }
 
-/// The socket pairs of earlier wakers. A new pair costs eight system calls. `None`: nothing is kept.
+/// The socket pairs of earlier wakers, kept because a new pair costs eight system calls. `None` while no pairs are to be kept.
 #[derive(Default)]
 pub(crate) struct SparePairs(Mutex<Option<Vec<Arc<Pair>>>>);
 
 impl SparePairs {
-    /// From now on, pairs are kept.
+    /// Begins to keep the pairs of wakers that are dropped.
     pub(crate) fn open(&self) {
         lock(&self.0).get_or_insert_default();
     }
@@ -69,7 +69,8 @@ impl Waker {
         Ok(Self { pair, sleeps: AtomicBool::new(false), spare: spare.clone() })
     }
 
-    /// Makes [`wake`](Self::wake) effective. After this call, the thread has to check once more whether it may sleep.
+    /// Makes [`wake`](Self::wake) effective. After this call, the thread has to check once more whether it may sleep, or it could
+    /// miss a change from just before.
     pub(crate) fn arm(&self) {
         self.sleeps.store(true, Ordering::SeqCst);
     }

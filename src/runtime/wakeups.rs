@@ -4,18 +4,18 @@
 use std::cell::RefCell;
 use std::sync::{Condvar, Weak};
 
-/// The place at which the threads of one lock sleep.
+/// The condition variable on which the threads of one lock object wait.
 type Sleepers = Weak<dyn AsRef<Condvar>>;
 
 thread_local! {
-    /// `None` while this thread wakes others at once.
+    /// The wake-ups that this thread has put off. `None` while it wakes others at once.
     static PUT_OFF: RefCell<Option<Vec<Sleepers>>> = const { RefCell::new(None) };
 }
 
 /// Wakes these threads: at once, or when the [`Wakeups`] of the calling thread are dropped.
 pub(crate) fn wake(sleepers: Sleepers) {
     let mut due = Some(sleepers);
-    // A thread that is ending has no list any more.
+    // `try_with` fails in a thread that is ending. The sleepers are then woken at once.
     let _ = PUT_OFF.try_with(|list| {
         list.borrow_mut().iter_mut().for_each(|list| list.extend(due.take()));
     });
@@ -28,7 +28,7 @@ fn wake_now(sleepers: Sleepers) {
     }
 }
 
-/// Puts off the calls of [`wake`] on this thread, until it is dropped.
+/// While this guard lives, the calls of [`wake`] on this thread are put off. They take effect when it is dropped.
 pub(crate) struct Wakeups(());
 
 impl Wakeups {
