@@ -48,14 +48,14 @@ pub use crate::routing::router::{
 };
 pub use crate::runtime::AtomicUptime;
 
-/// What leads a client to its server.
+/// How a client finds its server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topology {
-    /// Its address.
+    /// By the server's address.
     Single,
-    /// Sentinels.
+    /// By asking sentinels.
     Sentinels,
-    /// The nodes of a cluster.
+    /// By asking the nodes of a cluster.
     Cluster,
 }
 
@@ -103,7 +103,7 @@ impl RequestObserver for Recorder {
     }
 }
 
-/// Stands in for a waiter at the gate of a semaphore, in a world without recipes.
+/// Stands in for a waiter at the gate of a semaphore, in simulations that do not run the semaphore's own code.
 struct GateWaiter {
     gate: Arc<Names>,
     own: HolderId,
@@ -134,7 +134,7 @@ pub struct ClientListCache {
 }
 
 impl ClientListCache {
-    /// Makes one that is fetched on separate connections.
+    /// Makes a list cache whose lists are fetched on separate connections.
     pub fn with_connections() -> Arc<Self> {
         Arc::new(Self { is_wanted: Some(Mutex::default()), ..Self::default() })
     }
@@ -190,7 +190,8 @@ impl<P: Transport> Session<P> {
         )
     }
 
-    /// Does the same for a client whose connections share `times`. `topology` has led it to the server.
+    /// Like [`new`](Self::new), for a client whose connections share `times`. `topology` says how the client has found the
+    /// server.
     ///
     /// # Errors
     /// As [`new`](Self::new).
@@ -237,7 +238,7 @@ impl<P: Transport> Session<P> {
         Self { inner: self.inner.shared(id, true, now), ..self }
     }
 
-    /// Lets it share the checks of its client, which the simulator has to carry out.
+    /// Makes the session use its client's checks for a new master. The simulator has to carry those checks out.
     #[must_use]
     pub fn with_master_check(self, master_check: Arc<Mutex<MasterCheck>>) -> Self {
         Self { master_check, ..self }
@@ -254,7 +255,7 @@ impl<P: Transport> Session<P> {
         self.inner.note_uptime(now, uptime);
     }
 
-    /// Tells it what the sentinels say of its server, which they know as `master`.
+    /// Tells the session what the sentinels say of its server, which they know as `master`.
     pub fn count_votes(&mut self, votes: &SentinelVotes, master: &str, now: Instant) {
         self.inner.note_quorum(votes.quorum(&[master.to_owned()], now));
     }
@@ -285,7 +286,8 @@ impl<P: Transport> Session<P> {
         self.inner.add(membership, now, || now).map(|()| limit)
     }
 
-    /// Does what the waiter with this id does at the gate of a semaphore.
+    /// Asks the server about the holders of these slots, as the waiter `own` does at the gate of a semaphore. The longest
+    /// reservation time among them is noted for a new master's pause.
     pub fn meet_holders(
         &mut self,
         gate: &Arc<Names>,
@@ -310,7 +312,8 @@ impl<P: Transport> Session<P> {
         self.inner.entry_of(names, attempt)
     }
 
-    /// Makes a call of a lock's machine, and returns the answer. Without a session, the connection has ended.
+    /// Carries out a call that a lock's state machine has asked for, and returns the machine's next input. `this` is `None` if
+    /// the connection has ended.
     pub fn call(
         this: Option<&mut Self>,
         names: &Names,

@@ -21,7 +21,7 @@ pub trait Surroundings {
     fn wait(&mut self, until: Instant);
 }
 
-/// Asks one question with the library's observer.
+/// Runs one query of the library's observer on a simulated connection.
 pub struct Operator<'a, P> {
     world: &'a mut dyn Surroundings,
     server: Server,
@@ -31,7 +31,7 @@ pub struct Operator<'a, P> {
 }
 
 impl<'a, P: Transport> Operator<'a, P> {
-    /// Makes one on a new connection, which has two transports with RESP2.
+    /// Makes an operator on a new connection, which has two transports with RESP2.
     pub fn new(pipes: (P, Option<P>), world: &'a mut dyn Surroundings, timeout: Duration) -> Self {
         let target = Target::parse("redis://server", &ClientOptions::new()).ok();
         let server = target.and_then(|target| target.single()).expect("the URL names one server");
