@@ -19,7 +19,8 @@ use crate::runtime::spawn;
 /// The time between two readings of the files.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest and the longest pause after a refused login.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct Credentials {
     target: Arc<Target>,
@@ -127,7 +128,7 @@ impl Credentials {
         retry.refused = Some((since, reading.filter(|number| lock(&self.readings).done < *number)));
         let waited = since.elapsed();
         ((is_waiter || retry.follows_term || reading.is_some()) && waited < self.patience)
-            .then(|| waited.clamp(PAUSES.0, PAUSES.1))
+            .then(|| waited.clamp(SHORTEST_PAUSE, LONGEST_PAUSE))
     }
 
     fn ask_for_reading(&self) -> u64 {

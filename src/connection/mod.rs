@@ -24,6 +24,6 @@ mod witness;
 pub(crate) use connector::Via;
 pub(crate) use credentials::LoginRetry;
 pub(crate) use driver::Connection;
-pub(crate) use driver::caller::{Reader, Service, Waiter};
+pub(crate) use driver::caller::{ReplyReader, Service, Waiter};
 pub(crate) use driver::suspension::SUSPENDED_AFTER;
 pub(crate) use pool::Pool;

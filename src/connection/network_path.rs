@@ -18,19 +18,19 @@ pub(super) struct NetworkPath {
     /// The start of the latest successful login. A command that was sent earlier and still has no reply shows a stale connection.
     overtaken_before: Duration,
     /// A login that will raise `overtaken_before` once the older connections have had their margin.
-    pending: Option<Login>,
+    pending: Option<RecentLogin>,
     next_trial: Duration,
     next_suspicion: Duration,
     stale_before: Duration,
 }
 
-struct Login {
+struct RecentLogin {
     begun: Duration,
     counts_from: Duration,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(super) enum Staleness {
     Stale,
     /// The caller has to open a trial connection.
     NeedsTrial,
@@ -40,8 +40,10 @@ pub(super) enum Finding {
 impl NetworkPath {
     pub(super) fn note_login(&mut self, begun: Duration, now: Duration) {
         self.advance(now);
-        self.pending
-            .get_or_insert(Login { begun, counts_from: now + now.saturating_sub(begun) + MARGIN });
+        self.pending.get_or_insert(RecentLogin {
+            begun,
+            counts_from: now + now.saturating_sub(begun) + MARGIN,
+        });
     }
 
     fn advance(&mut self, now: Duration) {
@@ -51,19 +53,19 @@ impl NetworkPath {
     }
 
     /// Judges a connection that sent a command at the uptime `asked`, and has received nothing since.
-    pub(super) fn judge(&mut self, asked: Duration, now: Duration) -> Finding {
+    pub(super) fn judge(&mut self, asked: Duration, now: Duration) -> Staleness {
         self.advance(now);
         if asked < self.overtaken_before {
             (self.stale_before, self.next_trial) = (self.stale_before.max(asked), now);
-            return Finding::Stale;
+            return Staleness::Stale;
         }
         // A login that began before the command proves nothing. Drop it, so that a trial's login can take its place.
         self.pending.take_if(|login| login.begun <= asked && self.next_trial <= now);
         if now < self.next_trial || self.pending.is_some() {
-            return Finding::Unknown;
+            return Staleness::Unknown;
         }
         self.next_trial = now + TRIAL_SPACING;
-        Finding::NeedsTrial
+        Staleness::NeedsTrial
     }
 
     /// Notes that an attempt gave up before it was known whether its connection is stale. The next attempt may be just as short,
@@ -85,14 +87,14 @@ impl NetworkPath {
 fn only_a_later_login_makes_a_connection_stale() {
     let (mut path, ms) = (NetworkPath::default(), Duration::from_millis);
     path.note_login(ms(0), ms(900));
-    assert_eq!(path.judge(ms(1_000), ms(1_200)), Finding::NeedsTrial);
-    assert!((0..1_000).all(|at| path.judge(ms(1_000 + at), ms(1_200 + at)) == Finding::Unknown));
+    assert_eq!(path.judge(ms(1_000), ms(1_200)), Staleness::NeedsTrial);
+    assert!((0..1_000).all(|at| path.judge(ms(1_000 + at), ms(1_200 + at)) == Staleness::Unknown));
     path.note_login(ms(1_200), ms(2_200));
-    assert_eq!(path.judge(ms(1_000), ms(3_200)), Finding::Unknown);
+    assert_eq!(path.judge(ms(1_000), ms(3_200)), Staleness::Unknown);
     assert!(!path.has_forgotten(ms(900)));
-    assert_eq!(path.judge(ms(1_000), ms(3_200) + MARGIN), Finding::Stale);
+    assert_eq!(path.judge(ms(1_000), ms(3_200) + MARGIN), Staleness::Stale);
     assert!(path.has_forgotten(ms(900)) && !path.has_forgotten(ms(1_100)));
-    assert_eq!(path.judge(ms(3_100), ms(3_300)), Finding::NeedsTrial);
+    assert_eq!(path.judge(ms(3_100), ms(3_300)), Staleness::NeedsTrial);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::connector::Connector;
 use super::credentials::Credentials;
-use super::driver::caller::Reader;
+use super::driver::caller::ReplyReader;
 use super::driver::{Connection, Destination};
 use super::idle_connections::IdleConnections;
 use super::list_caches::ListCaches;
@@ -220,7 +220,7 @@ impl Pool {
         slot: Option<u16>,
         timeouts: (HoldTimeouts, Usage),
         membership: impl Fn(&Arc<Connection>) -> Box<Membership>,
-    ) -> Option<Reader> {
+    ) -> Option<ReplyReader> {
         if let Some(shared) = &self.shared {
             let connection =
                 shared.find(timeouts, |other| self.leads_to(slot, other) == Some(true))?;
@@ -277,9 +277,13 @@ impl Pool {
         self.shared.as_ref().is_some_and(|shared| shared.is_blocked(kind))
     }
 
-    fn add(&self, connection: &Arc<Connection>, membership: Box<Membership>) -> Result<Reader> {
+    fn add(
+        &self,
+        connection: &Arc<Connection>,
+        membership: Box<Membership>,
+    ) -> Result<ReplyReader> {
         if self.target.sentinels().is_some() && membership.usage() != Usage::Plain {
-            connection.go_by(&self.target.router);
+            connection.require_sentinel_votes(&self.target.router);
         }
         connection.add(membership)
     }
@@ -297,7 +301,7 @@ impl Pool {
         tries_again: bool,
         timeouts: (HoldTimeouts, Usage),
         membership: impl FnOnce(&Arc<Connection>) -> Box<Membership>,
-    ) -> Result<Reader> {
+    ) -> Result<ReplyReader> {
         let keep_alive = KeepAlive::get_unstarted()?;
         let open = |shared_as| {
             if tries_again {

@@ -25,32 +25,33 @@ impl SharedConnections {
     /// The latest open connection that `is_wanted` accepts.
     pub(super) fn find(
         &self,
-        timeouts: Kind,
+        kind: Kind,
         is_wanted: impl Fn(&Connection) -> bool,
     ) -> Option<Arc<Connection>> {
-        pick(&lock(&self.0), timeouts, is_wanted)
+        pick(&lock(&self.0), kind, is_wanted)
     }
 
     /// Like [`find`](Self::find), but opens a new connection if there is none. Then the connections that lead to wrong
     /// servers close as soon as no lock uses them.
     pub(super) fn find_or_open(
         &self,
-        timeouts: Kind,
+        kind: Kind,
         is_wanted: impl Fn(&Connection) -> bool,
         is_astray: impl Fn(&Connection) -> bool,
         open: impl FnOnce(SharedConnectionId) -> Result<Arc<Connection>>,
     ) -> Result<Arc<Connection>> {
         let mut connections = lock(&self.0);
-        if let Some(connection) = pick(&connections, timeouts, &is_wanted) {
+        if let Some(connection) = pick(&connections, kind, &is_wanted) {
             return Ok(connection);
         }
-        let connection = open(SharedConnectionId(timeouts.1.announce(timeouts.0, unique_id())))?;
+        let (timeouts, usage) = kind;
+        let connection = open(SharedConnectionId(usage.announce(timeouts, unique_id())))?;
         let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.takes_locks()).collect();
         let surplus =
             connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TIMEOUTS);
         let astray = connections.iter().filter(|(_, other)| is_astray(other));
         let outdated: Vec<_> = astray.chain(surplus).cloned().collect();
-        connections.push((timeouts, connection.clone()));
+        connections.push((kind, connection.clone()));
         drop(connections);
         drop(ended);
         // Skip a connection whose mutex a suspended thread holds: this may be the keep-alive thread, which must not wait.
@@ -84,9 +85,9 @@ impl SharedConnections {
 
 fn pick(
     connections: &[(Kind, Arc<Connection>)],
-    timeouts: Kind,
+    kind: Kind,
     is_wanted: impl Fn(&Connection) -> bool,
 ) -> Option<Arc<Connection>> {
-    let alike = connections.iter().rev().filter(|(own, _)| *own == timeouts);
+    let alike = connections.iter().rev().filter(|(own, _)| *own == kind);
     alike.map(|(_, other)| other).find(|other| other.takes_locks() && is_wanted(other)).cloned()
 }

@@ -354,8 +354,8 @@ impl<P: Transport> Session<P> {
             (Call::Shorten(timeouts), Some(session)) => {
                 session.shorten(names, attempt, timeouts, now)
             }
-            (Call::Desert, Some(session)) => session.desert(names, attempt, now),
-            (Call::StopLingering, Some(session)) => session.stop_lingering(),
+            (Call::Desert, Some(session)) => session.give_up_hold(names, attempt, now),
+            (Call::StopLingering, Some(session)) => session.close_kept_sockets(),
             (_, None) => {}
         }
         Input::Woken

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::caller::Reader;
-use super::{Connection, Core, Guard, Rest, ServedBy};
+use super::caller::ReplyReader;
+use super::{Connection, Core, Guard, PollingPause, ServedBy};
 use crate::base::error::Result;
 use crate::connection::session::{
     Ask, AttemptId, Inquiry, Membership, Session, Stopped, WriterSign,
@@ -19,12 +19,12 @@ use crate::protocol::{Entry, HoldTimeouts, HolderId, Names, Stop};
 use crate::redis::transport::Stream;
 
 /// How long the replies to a release may stay unread. This is short, because a ping that arrived just before needs its pong.
-const REST: Duration = Duration::from_millis(250);
+const UNREAD_AFTER_RELEASE: Duration = Duration::from_millis(250);
 /// How long the replies may stay unread after an attempt has stopped without a hold. No other member depends on them then.
-const LONG_REST: Duration = Duration::from_secs(1);
+const UNREAD_AFTER_STOP: Duration = Duration::from_secs(1);
 /// How long a calling thread may serve a shared connection before the keep-alive thread takes over. Unless the calling thread is
 /// suspended, it stops by itself earlier.
-const CALLERS_TURN: Duration = Duration::from_millis(40);
+const CALLER_SERVES_FOR: Duration = Duration::from_millis(40);
 /// How many calls in a row may leave their commands for the next call to write.
 const CALLS_IN_A_WRITE: u8 = 16;
 
@@ -58,7 +58,7 @@ impl Connection {
 
     /// Adds a membership and lets it join. Fails without sending anything if the connection has ended, was unused for too long,
     /// or still waits for the server to confirm an earlier leave. After a failure the connection takes no more locks.
-    pub(crate) fn add(self: &Arc<Self>, membership: Box<Membership>) -> Result<Reader> {
+    pub(crate) fn add(self: &Arc<Self>, membership: Box<Membership>) -> Result<ReplyReader> {
         let mut core = self.lock_to_write();
         let now = core.now();
         let attempt = membership.attempt();
@@ -79,16 +79,16 @@ impl Connection {
             core.retired = true;
             self.takes_locks.store(false, Ordering::Release);
             self.update(&mut core);
-            return added.map(|_| Reader::Other);
+            return added.map(|_| ReplyReader::Other);
         }
         core.session.transports().for_each(|transport| transport.tune(limit));
-        core.rest = Rest::No;
+        core.polling_pause = PollingPause::No;
         let ServedBy::KeepAlive(polled) = core.served_by else {
             core.watch_caller();
-            return Ok(Reader::Other);
+            return Ok(ReplyReader::Other);
         };
         core.served_by = ServedBy::Caller(attempt);
-        core.take_over_at = core.session.is_shared().then(|| now + CALLERS_TURN);
+        core.take_over_at = core.session.is_shared().then(|| now + CALLER_SERVES_FOR);
         if !is_alone {
             core.watch_caller();
         }
@@ -96,7 +96,7 @@ impl Connection {
             // If this fails, the keep-alive thread may wake up for the connection needlessly, which does no harm.
             let _ = self.keep_alive.disarm(self.key, &self.sockets);
         }
-        Ok(Reader::Caller(self.clone()))
+        Ok(ReplyReader::Caller(self.clone()))
     }
 
     /// When the server last showed progress towards the first join of an attempt.
@@ -127,7 +127,7 @@ impl Connection {
     /// Lets the session send commands whose answers have to be read at once.
     fn send(&self, send: impl FnOnce(&mut Session<Stream>, Instant)) {
         let mut core = self.lock();
-        core.rest = Rest::No;
+        core.polling_pause = PollingPause::No;
         let now = core.now();
         send(&mut core.session, now);
         self.update(&mut core);
@@ -169,10 +169,10 @@ impl Connection {
     pub(crate) fn release(&self, names: &Names, attempt: AttemptId, ask: Ask) -> Stopped {
         let mut core = self.lock_to_write();
         let now = core.now();
-        core.rest = Rest::No;
+        core.polling_pause = PollingPause::No;
         if matches!(ask, Ask::After(_)) && !core.session.is_shared() && !core.session.is_busy(names)
         {
-            self.rest(&mut core, REST);
+            self.pause_polling(&mut core, UNREAD_AFTER_RELEASE);
         }
         let stopped = core.session.release(names, attempt, ask, Instant::now);
         if !self.write_or_pass(&mut core, now) {
@@ -180,17 +180,17 @@ impl Connection {
         }
         // Leave the replies unread only after an ordinary release. The other cases are rare, or somebody waits for their replies.
         if stopped != Stopped::Held || !core.session.has_sent_all() {
-            core.rest = Rest::No;
+            core.polling_pause = PollingPause::No;
         }
         self.update(&mut core);
         stopped
     }
 
     /// Ends a hold that is lost, or a return that is no longer wanted. The reservation stays on the server until it expires.
-    pub(crate) fn desert(&self, names: &Names, attempt: AttemptId) {
+    pub(crate) fn give_up_hold(&self, names: &Names, attempt: AttemptId) {
         let mut core = self.lock();
         let now = core.now();
-        core.session.desert(names, attempt, now);
+        core.session.give_up_hold(names, attempt, now);
         self.update(&mut core);
     }
 
@@ -215,7 +215,7 @@ impl Connection {
             && !core.session.may_reserve()
             && core.session.has_sent_all()
         {
-            self.rest(&mut core, LONG_REST);
+            self.pause_polling(&mut core, UNREAD_AFTER_STOP);
         }
         self.update(&mut core);
         stopped

@@ -24,7 +24,7 @@ pub(crate) trait Waiter {
 
 /// Who reads the answers to a join. One thread reads for all locks of a connection.
 #[must_use]
-pub(crate) enum Reader {
+pub(crate) enum ReplyReader {
     /// The thread that has joined. It has to [serve](Connection::serve) this connection next.
     Caller(Arc<Connection>),
     /// Another thread, or nobody if the connection has ended.

@@ -98,7 +98,7 @@ struct Core {
     /// When the keep-alive thread replaces a caller that serves a shared connection. A signal handler or a debugger can
     /// suspend that caller, and the other locks would be lost.
     take_over_at: Option<Instant>,
-    rest: Rest,
+    polling_pause: PollingPause,
     /// The revision of the latest login that was sent on the connection.
     login: u32,
     /// How long it took to connect and to log in. `None` until that has succeeded.
@@ -141,10 +141,10 @@ impl Core {
 /// Whether polling of the connection is paused. A pause saves system calls and thread switches if a program acquires and releases
 /// in a loop. What arrives meanwhile is read by the next acquire, or by the keep-alive thread when the pause ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Rest {
+enum PollingPause {
     No,
     /// The server owes only the replies to the last leave, for which nobody waits. They may stay unread for this long.
-    Released(Duration),
+    For(Duration),
 }
 
 /// The thread that serves a connection.
@@ -265,7 +265,7 @@ impl Connection {
             timer: Timer::new(keep_alive, key),
             served_by: ServedBy::KeepAlive(None),
             take_over_at: None,
-            rest: Rest::No,
+            polling_pause: PollingPause::No,
             login,
             login_time,
             doubt: None,
@@ -297,7 +297,7 @@ impl Connection {
     }
 
     /// Makes claims on this connection count only while the sentinels name its server as the master.
-    pub(super) fn go_by(&self, router: &Arc<SharedRouter>) {
+    pub(super) fn require_sentinel_votes(&self, router: &Arc<SharedRouter>) {
         self.lock().votes.get_or_insert_with(|| (router.clone(), self.address.clone()));
     }
 
@@ -330,7 +330,7 @@ impl Connection {
     pub(super) fn log_in_again(&self) {
         let mut core = self.lock();
         let now = core.now();
-        core.rest = Rest::No;
+        core.polling_pause = PollingPause::No;
         core.login = core.server.access.login.revision();
         let login = core.server.access.login.get();
         core.session.log_in_again(&login, now);
@@ -353,7 +353,7 @@ impl Connection {
     /// Closes the connection as soon as no lock uses it.
     pub(crate) fn retire(&self) {
         let mut core = self.lock();
-        (core.retired, core.rest) = (true, Rest::No);
+        (core.retired, core.polling_pause) = (true, PollingPause::No);
         self.update(&mut core);
     }
 
@@ -365,9 +365,9 @@ impl Connection {
     }
 
     /// Closes the sockets that an ended connection has kept open for a holder's grace, when the holder no longer needs them.
-    pub(crate) fn stop_lingering(&self) {
+    pub(crate) fn close_kept_sockets(&self) {
         let mut core = self.lock();
-        core.session.stop_lingering();
+        core.session.close_kept_sockets();
         self.update(&mut core);
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::{Connection, Core, Rest, ServedBy};
+use super::{Connection, Core, PollingPause, ServedBy};
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
@@ -44,7 +44,7 @@ impl Connection {
             // The calling thread calls this function again when it stops serving.
             return core.watch_caller();
         };
-        let polls = !idle && core.rest == Rest::No;
+        let polls = !idle && core.polling_pause == PollingPause::No;
         let wanted = polls.then_some(core.session.wants_write());
         let armed = match wanted {
             Some(write) if polled != wanted => self.keep_alive.arm(self.key, &self.sockets, write),
@@ -57,9 +57,9 @@ impl Connection {
         if !idle {
             core.served_by = ServedBy::KeepAlive(wanted);
         }
-        let reads_at = match core.rest {
-            Rest::No => None,
-            Rest::Released(span) => core.session.owed_since().map(|since| since + span),
+        let reads_at = match core.polling_pause {
+            PollingPause::No => None,
+            PollingPause::For(span) => core.session.owed_since().map(|since| since + span),
         };
         let next = reads_at.or_else(|| core.session.next_timer());
         let closes_at = if idle { self.idle_until(core) } else { None };
@@ -74,14 +74,14 @@ impl Connection {
     }
 
     /// Pauses polling for `span` around a lock's leave, so that the server's replies do not wake the keep-alive thread.
-    pub(super) fn rest(&self, core: &mut Core, span: Duration) {
+    pub(super) fn pause_polling(&self, core: &mut Core, span: Duration) {
         if let ServedBy::KeepAlive(Some(_)) = core.served_by
             && self.keep_alive.disarm(self.key, &self.sockets).is_ok()
         {
             core.served_by = ServedBy::KeepAlive(None);
         }
         if core.served_by == ServedBy::KeepAlive(None) {
-            core.rest = Rest::Released(span);
+            core.polling_pause = PollingPause::For(span);
         }
     }
 
@@ -107,7 +107,7 @@ impl Connection {
 impl Task for Connection {
     fn poll(&self) {
         let Some(mut core) = self.lock_or_put_off() else { return };
-        core.rest = Rest::No;
+        core.polling_pause = PollingPause::No;
         if let ServedBy::Caller(_) = core.served_by {
             let take_over_at = core.take_over_at;
             if take_over_at.is_none_or(|at| Instant::now() < at) {

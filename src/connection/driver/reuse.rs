@@ -6,7 +6,7 @@ use super::{Connection, Core, Doubt};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
-use crate::connection::network_path::Finding;
+use crate::connection::network_path::Staleness;
 use crate::connection::pooled_blocking::PooledBlockingConnection;
 use crate::redis::server::IdleBlockingConnection;
 use crate::redis::transport::await_any;
@@ -14,7 +14,8 @@ use crate::runtime::uptime;
 
 /// The shortest and the longest wait for the first reply on a reused connection, before it is checked for staleness. Within these
 /// limits, the wait grows with the time that the login took.
-const LATE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
+const SHORTEST_WAIT: Duration = Duration::from_millis(200);
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// An attempt that gives up makes other idle connections suspect only if it has waited this much longer than a login takes.
 const SUSPICIOUS: Duration = Duration::from_millis(20);
 
@@ -27,7 +28,7 @@ impl Connection {
             return Ok(None);
         }
         // A process that was frozen has neither read the answers to its last release, nor run the timer for `idle_timeout`.
-        if session.owed_since().is_some() && self.confirmed.get() + LATE.0 < now {
+        if session.owed_since().is_some() && self.confirmed.get() + SHORTEST_WAIT < now {
             session.catch_up(Duration::MAX, Instant::now);
         }
         let is_unused = session.has_no_locks() || !session.is_shared();
@@ -74,7 +75,7 @@ impl Connection {
     pub(super) fn suspect_path(&self, core: &Core) {
         let (Some(doubt), Some(login)) = (&core.doubt, core.login_time) else { return };
         let now = uptime();
-        if doubt.asked + (login + SUSPICIOUS).min(LATE.0) <= now {
+        if doubt.asked + (login + SUSPICIOUS).min(SHORTEST_WAIT) <= now {
             lock(self.peer.path()).suspect(doubt.asked, now);
         }
     }
@@ -91,16 +92,16 @@ impl Connection {
         };
         doubt.next_look = now + (now - doubt.silent_since) / 8;
         let read_at = uptime().saturating_sub(now.elapsed());
-        let finding = lock(self.peer.path()).judge(doubt.asked, read_at);
-        match finding {
-            Finding::Stale => {
+        let staleness = lock(self.peer.path()).judge(doubt.asked, read_at);
+        match staleness {
+            Staleness::Stale => {
                 let text =
                     format!("the network has dropped an unused connection to {}", core.server);
                 core.session
                     .abort(LossReason::Disconnected, &Error::new(Status::Disconnected, text));
             }
-            Finding::NeedsTrial => self.peer.clone().open_trial(),
-            Finding::Unknown => {}
+            Staleness::NeedsTrial => self.peer.clone().open_trial(),
+            Staleness::Unknown => {}
         }
     }
 }
@@ -110,7 +111,7 @@ impl Core {
     pub(super) fn begin_doubt(&mut self, asked: Duration, now: Instant) {
         self.drop_answered_doubt();
         if let (Some(silent_since), Some(login)) = (self.session.silent_since(), self.login_time) {
-            let next_look = now + (LATE.0 + login * 2).min(LATE.1);
+            let next_look = now + (SHORTEST_WAIT + login * 2).min(LONGEST_WAIT);
             self.doubt.get_or_insert(Doubt { asked, silent_since, next_look });
         }
     }

@@ -96,7 +96,10 @@ impl<T: Transport> Session<T> {
 
     /// Whether the holder came through the line. The lock is then so busy that a ping is likely to arrive during the release.
     pub(crate) fn is_busy(&self, names: &Names) -> bool {
-        self.channels.get(names).and_then(|it| it.follower()).is_some_and(Membership::has_ticket)
+        self.channels
+            .get(names)
+            .and_then(|it| it.on_lock_channel())
+            .is_some_and(Membership::has_ticket)
     }
 
     pub(crate) fn writer_sign(&self, names: &Names, now: Instant) -> Option<WriterSign> {
@@ -146,10 +149,10 @@ impl<T: Transport> Session<T> {
     }
 
     /// Ends a hold that is lost, or a return that is not wanted any more. The reservation stays until it expires.
-    pub(crate) fn desert(&mut self, names: &Names, attempt: AttemptId, now: Instant) {
+    pub(crate) fn give_up_hold(&mut self, names: &Names, attempt: AttemptId, now: Instant) {
         let error = Error::new(Status::Lost, "a hold on the connection has ended");
         self.change(names, now, |channel, _, _| {
-            channel.desert(attempt, (LossReason::Unresponsive, &error));
+            channel.give_up_hold(attempt, (LossReason::Unresponsive, &error));
         });
         self.write(now);
     }

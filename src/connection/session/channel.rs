@@ -133,7 +133,7 @@ impl ChannelState {
         if self.waiting.iter().any(|next| next.wants() == Mode::Exclusive) {
             return Some(WriterSign::Waits);
         }
-        self.follower()?.writer_sign(now)
+        self.on_lock_channel()?.writer_sign(now)
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {
@@ -165,7 +165,11 @@ impl ChannelState {
     }
 
     /// Ends a request, and leaves its reservation to expire.
-    pub(super) fn desert(&mut self, attempt: AttemptId, (reason, error): (LossReason, &Error)) {
+    pub(super) fn give_up_hold(
+        &mut self,
+        attempt: AttemptId,
+        (reason, error): (LossReason, &Error),
+    ) {
         let Some(last) = self.memberships.back_mut() else { return };
         let mut requests = self.readers.iter_mut().chain([&mut last.request]);
         let request = requests.find(|one| one.attempt() == attempt && !one.hold.has_ended());
@@ -731,19 +735,19 @@ impl ChannelState {
 
     /// What the end of the connection would cost.
     pub(super) fn stake(&self) -> Stake {
-        let Some(last) = self.follower() else { return Stake::Nothing };
+        let Some(last) = self.on_lock_channel() else { return Stake::Nothing };
         let is_held =
             last.request.hold.is_held() || self.readers.iter().any(|reader| reader.hold.is_held());
         if is_held { Stake::Hold } else { Stake::Place }
     }
 
     pub(super) fn holders(&self) -> impl Iterator<Item = &Request> {
-        let last = self.follower().map(|last| &last.request);
+        let last = self.on_lock_channel().map(|last| &last.request);
         last.into_iter().chain(&self.readers).filter(|request| request.hold.is_held())
     }
 
     /// The last membership, if it is on the lock channel.
-    pub(super) fn follower(&self) -> Option<&Membership> {
+    pub(super) fn on_lock_channel(&self) -> Option<&Membership> {
         let last = self.memberships.back()?;
         matches!(last.phase(), Phase::Waiting | Phase::Held).then_some(last)
     }

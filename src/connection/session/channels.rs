@@ -162,10 +162,10 @@ impl Channels {
 
     /// Picks the membership whose presence channel carries the next health check: the first one on a lock channel after `last`,
     /// in the order of the channels' names. Wraps around at the end.
-    pub(super) fn next_follower(&self, last: Option<&Arc<Names>>) -> Option<&Membership> {
+    pub(super) fn next_on_lock_channel(&self, last: Option<&Arc<Names>>) -> Option<&Membership> {
         let last = last.map(|names| names.channel().as_bytes());
         let rest = self.states.range::<[u8], _>((last.map_or(Unbounded, Excluded), Unbounded));
-        rest.chain(&self.states).find_map(|(_, state)| state.follower())
+        rest.chain(&self.states).find_map(|(_, state)| state.on_lock_channel())
     }
 
     /// Ends all requests, because the connection has ended.

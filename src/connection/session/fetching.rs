@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::list_cache::{Demand, Via};
+use super::list_cache::{Demand, FetchedOn};
 use super::session::{Fetching, Session};
 use crate::protocol::Stake;
 use crate::protocol::client_list::ClientList;
@@ -18,8 +18,8 @@ impl<T: Transport> Session<T> {
             .list_cache
             .with(|list_cache| list_cache.begin_fetch(demand, holds, mutation, now))
         {
-            Some(Via::Waiter) => self.fetch_full_list(now),
-            Some(Via::Separate) if !self.list_cache.clone().fetch_separately() => {
+            Some(FetchedOn::Waiter) => self.fetch_full_list(now),
+            Some(FetchedOn::Separate) if !self.list_cache.clone().fetch_separately() => {
                 self.list_cache.with(|list_cache| list_cache.abandon_fetch(false));
             }
             _ => {}

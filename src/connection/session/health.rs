@@ -64,7 +64,9 @@ impl<T: Transport> Session<T> {
         {
             Some(id) => (Lane::Connection, Commands::default(), Names::library_connection_name(id)),
             None => {
-                let Some(next) = self.channels.next_follower(self.checked.as_ref()) else { return };
+                let Some(next) = self.channels.next_on_lock_channel(self.checked.as_ref()) else {
+                    return;
+                };
                 self.checked = Some(next.names().clone());
                 // Queue the check in that lock's lane. If the lock's leave overtook it, the check would never come back.
                 (Lane::of(next.names()), Commands::of(next.names()), next.presence_channel())

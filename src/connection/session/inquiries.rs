@@ -99,7 +99,7 @@ pub struct Inquiry {
     pub(crate) inquirer: Option<Weak<dyn Inquirer>>,
 }
 
-struct Open {
+struct OpenInquiry {
     lane: Lane,
     priority: Priority,
     inquirer: Option<Weak<dyn Inquirer>>,
@@ -111,7 +111,7 @@ struct Open {
 #[derive(Default)]
 pub(super) struct Inquiries {
     /// The inquiries that have no response yet, by their serial numbers.
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, OpenInquiry>,
     /// The smallest size of `open` since unwanted inquiries were last withdrawn. The next withdrawal comes at twice this size.
     fewest_open: usize,
     answered: Arc<AtomicU64>,
@@ -194,8 +194,10 @@ impl Inquiries {
             }
         };
         let (owed, answers) = (commands.replies(), Vec::new());
-        self.open
-            .insert(serial, Open { lane: lane.clone(), priority, inquirer, owed, answers, read });
+        self.open.insert(
+            serial,
+            OpenInquiry { lane: lane.clone(), priority, inquirer, owed, answers, read },
+        );
         stream.queue_in(lane, priority, &mut commands, now, Some(&Owner { names: gate, serial }));
     }
 
@@ -233,7 +235,7 @@ impl Inquiries {
     }
 }
 
-impl Open {
+impl OpenInquiry {
     fn is_wanted(&self) -> bool {
         self.inquirer.as_ref().is_none_or(|inquirer| inquirer.strong_count() > 0)
     }

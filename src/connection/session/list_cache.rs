@@ -41,7 +41,7 @@ pub(super) struct Demand {
 
 /// The connection that fetches a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Via {
+pub(super) enum FetchedOn {
     Separate,
     Waiter,
 }
@@ -49,7 +49,7 @@ pub(super) enum Via {
 /// How and when a full list was asked for. The list shows the server's state at `since` or later.
 struct Fetch {
     since: Instant,
-    via: Via,
+    via: FetchedOn,
     name: String,
 }
 
@@ -69,7 +69,7 @@ impl CachedClientList {
     /// Whether the list comes from the same server process as the connection with this name. On another process, the ids in the
     /// list would stand for other connections.
     pub(super) fn is_from_server_of(&self, name: &str) -> bool {
-        self.fetch.via == Via::Waiter && self.fetch.name == name
+        self.fetch.via == FetchedOn::Waiter && self.fetch.name == name
             || self.list.as_ref().is_ok_and(|list| list.account_of(name).is_some())
     }
 
@@ -121,15 +121,18 @@ impl ClientListCache {
         holds: bool,
         mutation: Mutation,
         now: Instant,
-    ) -> Option<Via> {
+    ) -> Option<FetchedOn> {
         let is_early = !self.limit.allows(now) && !mutation.is(Mutant::ListWithoutLimit);
         if self.fetch.is_some() || is_early {
             return None;
         }
         let is_unreachable = self.unreachable_at.is_some_and(|at| now < at + MEMORY)
             && !mutation.is(Mutant::ListOnlySeparately);
-        let via = if is_unreachable { Via::Waiter } else { Via::Separate };
-        if via == Via::Waiter && holds && now < *self.offered_at.get_or_insert(now) + HOLDERS_WAIT {
+        let via = if is_unreachable { FetchedOn::Waiter } else { FetchedOn::Separate };
+        if via == FetchedOn::Waiter
+            && holds
+            && now < *self.offered_at.get_or_insert(now) + HOLDERS_WAIT
+        {
             return None;
         }
         self.offered_at = None;
@@ -170,7 +173,7 @@ impl ClientListCache {
 mod tests {
     use super::*;
 
-    fn begin(list_cache: &mut ClientListCache, holds: bool, now: Instant) -> Option<Via> {
+    fn begin(list_cache: &mut ClientListCache, holds: bool, now: Instant) -> Option<FetchedOn> {
         let demand = Demand { name: String::new() };
         list_cache.begin_fetch(demand, holds, Mutation::default(), now)
     }
@@ -199,14 +202,14 @@ mod tests {
     #[test]
     fn without_a_separate_connection_one_that_holds_nothing_goes_first() {
         let (mut list_cache, now) = (ClientListCache::default(), Instant::now());
-        assert_eq!(begin(&mut list_cache, true, now), Some(Via::Separate));
+        assert_eq!(begin(&mut list_cache, true, now), Some(FetchedOn::Separate));
         list_cache.abandon_fetch(false);
         assert_eq!(begin(&mut list_cache, true, now), None);
-        assert_eq!(begin(&mut list_cache, false, now), Some(Via::Waiter));
+        assert_eq!(begin(&mut list_cache, false, now), Some(FetchedOn::Waiter));
         list_cache.abandon_fetch(true);
         assert_eq!(begin(&mut list_cache, true, now), None);
-        assert_eq!(begin(&mut list_cache, true, now + HOLDERS_WAIT), Some(Via::Waiter));
+        assert_eq!(begin(&mut list_cache, true, now + HOLDERS_WAIT), Some(FetchedOn::Waiter));
         list_cache.abandon_fetch(true);
-        assert_eq!(begin(&mut list_cache, true, now + MEMORY), Some(Via::Separate));
+        assert_eq!(begin(&mut list_cache, true, now + MEMORY), Some(FetchedOn::Separate));
     }
 }

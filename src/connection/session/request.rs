@@ -35,7 +35,7 @@ pub(crate) struct Request {
     reserved: Option<Box<Reserved>>,
     /// The error for the latest claim or key check.
     pub(super) refusal: Option<Box<Error>>,
-    listing: Option<Box<Listing>>,
+    listing: Option<Box<BlockingEntries>>,
 }
 
 /// The observers of requests that have ended. The caller drops them when it holds no mutex that they may need.
@@ -66,7 +66,7 @@ struct Reserved {
 
 /// What the server has listed so far of the entries that block the grant.
 #[derive(Default)]
-struct Listing {
+struct BlockingEntries {
     owed: u32,
     /// The end of the latest period so far, in milliseconds since 1970.
     period_ends: Option<u64>,

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use super::channel::ChannelState;
 use super::channels::Channels;
 use super::context::Context;
+use super::grace::InGrace;
 use super::inquiries::Inquiries;
 use super::leftovers::Leftovers;
-use super::linger::Lingering;
 use super::list_cache::SharedListCache;
 use super::request::Ended;
 use super::usage::Usage;
@@ -38,7 +38,7 @@ pub(crate) struct Session<T> {
     /// The connection, or the reason why it has ended. It is never opened again.
     pub(super) stream: Result<RespStream<T>>,
     /// The ended connection, while its sockets stay open for a holder's grace.
-    pub(super) lingering: Option<Box<Lingering<T>>>,
+    pub(super) in_grace: Option<Box<InGrace<T>>>,
     pub(super) checks: HealthChecks,
     pub(super) usage: Usage,
     /// Whether the server may owe the answer to the removal of a reservation.
@@ -95,7 +95,7 @@ impl<T: Transport> Session<T> {
             answer_timeout,
             connect_limit: answer_timeout,
             stream: Ok(stream),
-            lingering: None,
+            in_grace: None,
             // A placeholder: each membership sets its own timeouts when it is added.
             checks: HealthChecks::new(
                 HoldTimeouts::Checks { every: Time::ZERO, unavailable: Time::ZERO },
@@ -264,7 +264,7 @@ impl<T: Transport> Session<T> {
     pub(crate) fn abort(&mut self, reason: LossReason, error: &Error) {
         // For these reasons the sockets stay open during the grace. For the others, the subscriptions are already gone, or no
         // thread is left to close the sockets later.
-        let lingers = matches!(
+        let has_grace = matches!(
             reason,
             LossReason::Unresponsive
                 | LossReason::Demoted
@@ -272,12 +272,12 @@ impl<T: Transport> Session<T> {
                 | LossReason::Unreserved
         );
         if reason == LossReason::Internal {
-            self.lingering.take().into_iter().for_each(|mut lingering| lingering.close());
+            self.in_grace.take().into_iter().for_each(|mut in_grace| in_grace.close());
         }
         let was_connected = self.is_logged_in() || self.transports().any(Transport::is_connected);
-        self.end(error.clone(), lingers);
-        if let (Some(lingering), LossReason::Unreserved) = (&mut self.lingering, reason) {
-            lingering.is_needed = true;
+        self.end(error.clone(), has_grace);
+        if let (Some(in_grace), LossReason::Unreserved) = (&mut self.in_grace, reason) {
+            in_grace.is_needed = true;
         }
         self.channels.abort(reason, error, was_connected);
     }
@@ -295,11 +295,11 @@ impl<T: Transport> Session<T> {
     }
 
     /// Closes the sockets that stayed open for the grace, unless a holder has lost its reservation and has no other protection.
-    pub(crate) fn stop_lingering(&mut self) {
-        self.lingering
-            .take_if(|lingering| !lingering.is_needed)
+    pub(crate) fn close_kept_sockets(&mut self) {
+        self.in_grace
+            .take_if(|in_grace| !in_grace.is_needed)
             .into_iter()
-            .for_each(|mut lingering| lingering.close());
+            .for_each(|mut in_grace| in_grace.close());
     }
 
     /// Whether the connection is used for locks with reservations.
@@ -335,7 +335,7 @@ impl<T: Transport> Session<T> {
         std::mem::replace(&mut self.stream, Err(why)).ok()
     }
 
-    fn end(&mut self, why: Error, lingers: bool) {
+    fn end(&mut self, why: Error, has_grace: bool) {
         let Ok(mut stream) = std::mem::replace(&mut self.stream, Err(why)) else { return };
         self.inquiries = None;
         self.abandon_fetch(stream.is_logged_in());
@@ -346,8 +346,9 @@ impl<T: Transport> Session<T> {
         } else {
             self.checks.timeouts().certain_for()
         };
-        match self.checks.linger(&stream.confirmation).filter(|_| lingers).map(|span| span + away) {
-            Some(span) => self.lingering = Some(Box::new(Lingering::new(stream, span))),
+        match self.checks.linger(&stream.confirmation).filter(|_| has_grace).map(|span| span + away)
+        {
+            Some(span) => self.in_grace = Some(Box::new(InGrace::new(stream, span))),
             None => stream.close(),
         }
     }

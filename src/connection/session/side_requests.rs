@@ -74,7 +74,7 @@ impl<T: Transport> Session<T> {
     /// Tells the holders of a lock that somebody asks for their eviction, on this presence channel.
     pub(super) fn asked_to_evict(&self, names: &Names, channel: &[u8]) {
         let Some(state) = self.channels.get(names) else { return };
-        let presence = state.follower().map(|member| member.presence_channel().to_string());
+        let presence = state.on_lock_channel().map(|member| member.presence_channel().to_string());
         let Some(presence) = presence.filter(|presence| presence.as_bytes() == channel) else {
             return;
         };

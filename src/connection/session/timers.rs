@@ -15,7 +15,7 @@ const NODE_LOGIN: Duration = Duration::from_secs(1);
 impl<T: Transport> Session<T> {
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let Ok(stream) = &self.stream else {
-            return self.lingering.as_ref().map(|lingering| lingering.next_timer());
+            return self.in_grace.as_ref().map(|in_grace| in_grace.next_timer());
         };
         let owed = self.given_up_at(stream);
         let health =
@@ -59,8 +59,8 @@ impl<T: Transport> Session<T> {
     /// Runs the timers that are due. Most wait until everything is read, because the awaited reply may be in the socket. A
     /// holder's deadline does not wait, or a flood of messages could put it off.
     pub(super) fn fire_timers(&mut self, now: Instant, is_all_read: bool) {
-        if let Some(mut lingering) = self.lingering.take_if(|lingering| lingering.poll(now)) {
-            lingering.close();
+        if let Some(mut in_grace) = self.in_grace.take_if(|in_grace| in_grace.poll(now)) {
+            in_grace.close();
         }
         if is_all_read || self.checks.timeouts().is_session() {
             self.watch_deadline(now);

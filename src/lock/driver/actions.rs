@@ -9,7 +9,7 @@ use super::random::clock;
 use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
 use crate::connection::session::{Ask, AttemptId, Membership, Stopped, Usage};
-use crate::connection::{Connection, Reader, Service, Waiter};
+use crate::connection::{Connection, ReplyReader, Service, Waiter};
 use crate::lock::state::{Action, Call, HoldId, Input, Job, Join, LoginChange};
 use crate::protocol::hold::EntryTerm;
 use crate::protocol::{Entry, Names};
@@ -133,8 +133,8 @@ fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: 
         Call::BeginPeriod(span) => connection.begin_period(names, attempt, span),
         Call::RemovePeriod(sender) => connection.remove_period(names, attempt, sender),
         Call::Shorten(timeouts) => connection.shorten(names, attempt, timeouts),
-        Call::Desert => connection.desert(names, attempt),
-        Call::StopLingering => connection.stop_lingering(),
+        Call::Desert => connection.give_up_hold(names, attempt),
+        Call::StopLingering => connection.close_kept_sockets(),
     }
     Input::Woken
 }
@@ -232,8 +232,8 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
 }
 
 /// Reads and writes the connection of a join on the calling thread, for as long as `caller` may block.
-fn serve(core: &LockCore, plan: &Join, reader: Reader, caller: Caller) {
-    let Reader::Caller(connection) = reader else { return };
+fn serve(core: &LockCore, plan: &Join, reader: ReplyReader, caller: Caller) {
+    let ReplyReader::Caller(connection) = reader else { return };
     let (_, usage) = plan.kind;
     if usage == Usage::Returning {
         return connection.serve_in_background(plan.attempt);

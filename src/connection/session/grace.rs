@@ -6,35 +6,35 @@ use std::time::{Duration, Instant};
 use crate::redis::server::RespStream;
 use crate::redis::transport::Transport;
 
-pub(super) struct Lingering<T> {
+pub(super) struct InGrace<T> {
     stream: RespStream<T>,
-    end: End,
+    end: GraceEnd,
     /// Whether a holder has lost its reservation, so that only this open connection keeps others out during the grace.
     pub(super) is_needed: bool,
 }
 
-enum End {
+enum GraceEnd {
     /// The grace has not begun. It starts with the next timer, after the loss has been reported.
     After(Duration),
     At(Instant),
 }
 
-impl<T: Transport> Lingering<T> {
+impl<T: Transport> InGrace<T> {
     pub(super) fn new(stream: RespStream<T>, span: Duration) -> Self {
-        Self { stream, end: End::After(span), is_needed: false }
+        Self { stream, end: GraceEnd::After(span), is_needed: false }
     }
 
     pub(super) fn next_timer(&self) -> Instant {
         match self.end {
-            End::After(_) => self.stream.stepped(),
-            End::At(at) => at,
+            GraceEnd::After(_) => self.stream.stepped(),
+            GraceEnd::At(at) => at,
         }
     }
 
     /// Runs the timer. Returns `true` if the connection has to be closed.
     pub(super) fn poll(&mut self, now: Instant) -> bool {
-        if let End::After(span) = self.end {
-            self.end = End::At(now + span);
+        if let GraceEnd::After(span) = self.end {
+            self.end = GraceEnd::At(now + span);
         }
         self.next_timer() <= now
     }
