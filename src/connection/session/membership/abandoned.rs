@@ -1,20 +1,11 @@
 //! An *abandoned* member: a member on a shared connection whose request has ended during a reap scan. It finishes the scan, so
 //! that the requests that wait after it need not start again.
 
-use super::Membership;
+use super::{Abandoned, Membership};
 use crate::connection::session::context::Context;
 use crate::connection::session::events::RequestEvent;
 use crate::protocol::{Time, hold};
 use crate::redis::transport::Transport;
-
-/// What an abandoned member still has to report.
-#[derive(Default)]
-pub(super) struct Abandoned {
-    /// The events that say why the lock is not granted. They are kept for the next request.
-    causes: Vec<RequestEvent>,
-    /// When the member sent the removal of its entry. `None` once the server has confirmed that.
-    unreserved_at: Option<Time>,
-}
 
 impl Membership {
     /// Ends the request, but stays on the lock channel to finish the reap scan. Returns `false`, and does nothing, if no pong is

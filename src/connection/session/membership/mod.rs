@@ -19,9 +19,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use self::abandoned::Abandoned;
 use self::scan_state::Reaping;
-use super::events::AttemptId;
+use super::events::{AttemptId, RequestEvent};
 use super::fault::Fault;
 use super::list_cache::SharedListCache;
 use super::request::Request;
@@ -92,6 +91,15 @@ pub(crate) struct Membership {
     reaping: Option<Box<Reaping>>,
     /// `Some` while the member finishes a reap scan after its request has ended.
     abandoned: Option<Box<Abandoned>>,
+}
+
+/// What a member that stays on the lock channel after its request has ended still has to report.
+#[derive(Default)]
+struct Abandoned {
+    /// The events that say why the lock is not granted. They are kept for the next request.
+    causes: Vec<RequestEvent>,
+    /// When the member sent the removal of its entry. `None` once the server has confirmed that.
+    unreserved_at: Option<Time>,
 }
 
 impl Membership {
