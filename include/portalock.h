@@ -190,9 +190,10 @@ typedef struct pl_term {
 } pl_term;
 
 /**
- * The callback of a candidate. Both functions run on a thread of the election, unless `pl_election_new` fails.
- * `call` may call every function. It should return soon: the end of a term is told only after that.
- * A worker that it starts inherits a signal mask that blocks SIGTERM: see the rules at the top of this header.
+ * The callback of a candidate. Both functions run on a thread of the election, unless `pl_election_new` fails. `call`
+ * may call every function. It should return soon, because the end of a term is reported only after it has returned. A
+ * thread or process that it starts inherits a signal mask that blocks SIGTERM: see the rules at the top of this
+ * header.
  */
 typedef struct pl_term_callback {
   /**
@@ -215,11 +216,11 @@ typedef struct pl_term_callback {
 typedef int32_t pl_event_type;
 
 /**
- * The number of one grant of a lock object. A function that takes it never sees or ends a later hold of that
+ * The number of one grant of a lock object. A function that takes this number never sees or ends a later hold of that
  * object. Any thread can use it, and it needs no free. No number comes twice in a process, and 0 is not a hold.
  *
- * A lost hold gets `PL_LOST` up to and including its release, also if the object was acquired again. The object
- * remembers the latest 64 lost holds. Any other number that is not held gets `PL_NOT_HELD`.
+ * For a lost hold, functions return `PL_LOST` up to and including its release, also if the object was acquired again.
+ * The object remembers the latest 64 lost holds. Any other number that is not held gets `PL_NOT_HELD`.
  */
 typedef uint64_t pl_hold;
 
@@ -328,7 +329,8 @@ typedef struct pl_holder {
    */
   int64_t period_ends_ms;
   /**
-   * Whether only its period keeps the lock: it does not answer, and has no reservation to return by.
+   * Whether only the member's period keeps the lock: the member does not answer, and has no reservation with which
+   * it could return.
    */
   bool period_only;
 } pl_holder;
@@ -354,8 +356,8 @@ typedef struct pl_loss {
  * meanwhile. So `call` may call every function, and may even free this lock. A slow `call` delays the other
  * callbacks. `call` must not throw an exception, and must not leave by `longjmp`.
  *
- * `drop` is called exactly once, when the library will not call `call` again. It runs on the callback
- * thread, or in a call that sets a callback or frees the lock. So a slow `drop` costs no lock.
+ * `drop` is called exactly once, when the library will not call `call` again. It runs on the callback thread, or in a
+ * call that sets a callback or frees the lock. So a slow `drop` cannot cause the loss of a lock.
  */
 typedef struct pl_lost_callback {
   /**
@@ -465,17 +467,17 @@ typedef struct pl_lock_in_use {
 typedef int32_t pl_stat;
 
 /**
- * It is the leader now.
+ * The candidate is the leader now.
  */
 #define PL_TERM_BEGAN 1
 
 /**
- * It has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
+ * The candidate has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
  */
 #define PL_TERM_LOST 2
 
 /**
- * Its term ends because it resigns. It still leads until the callback has returned.
+ * The term ends because the candidate resigns. The candidate still leads until the callback has returned.
  */
 #define PL_TERM_RESIGNED 3
 
@@ -508,7 +510,8 @@ typedef int32_t pl_stat;
 #define PL_EVENT_TROUBLE 4
 
 /**
- * The event queue was full, and `pl_event_count` events were dropped. `pl_client_event_fd` says which.
+ * The event queue was full, and `pl_event_count` events were dropped. The description of `pl_client_event_fd` says
+ * which types can be dropped.
  */
 #define PL_EVENT_OVERFLOW 5
 
@@ -764,7 +767,7 @@ typedef int32_t pl_stat;
 #define PL_TOO_MANY_FILES 22
 
 /**
- * No mode: of a member that waits, or for the mode of the lock's options.
+ * No mode. A member that waits has this mode. As an argument, it stands for the mode of the lock's options.
  */
 #define PL_MODE_NONE 0
 
@@ -789,7 +792,7 @@ typedef int32_t pl_stat;
 #define PL_STATE_HELD 2
 
 /**
- * Has left the lock, but still answers a ping that counted it.
+ * The client has released the lock or stopped waiting. It answers only because the question reached it before it had left.
  */
 #define PL_STATE_LEAVING 3
 
@@ -841,16 +844,17 @@ extern "C" {
 #endif // __cplusplus
 
 /**
- * Counts a caller as `PL_STAT_WAITING`. This is for bindings that let threads take turns at one lock object, so that
- * the statistics have one outcome for each call. `pl_lock_count_turn` or `pl_lock_count_outcome` has to follow.
- * `pl_lock_free` counts the callers that are left as cancelled.
+ * Counts a thread that waits inside a binding as `PL_STAT_WAITING`. This is for bindings that let threads take turns
+ * at one lock object, so that the statistics have one outcome for each call. `pl_lock_count_turn` or
+ * `pl_lock_count_outcome` has to follow. `pl_lock_free` counts the callers that are left as cancelled.
  *
  * These three functions only count. They do not block, and ignore `NULL` and a lock that was freed before.
  */
 void pl_lock_count_caller(struct pl_lock *lock);
 
 /**
- * Says that a caller of `pl_lock_count_caller` has its turn, and makes the next acquire. That acquire counts for it.
+ * Says that a thread that `pl_lock_count_caller` has counted has its turn, and makes the next acquire. The outcome of
+ * that acquire counts as the outcome of the thread's call.
  *
  * @param lock       the lock
  * @param waited_us  how long it has waited, in microseconds; 0 or less if it has not
@@ -859,13 +863,15 @@ void pl_lock_count_turn(struct pl_lock *lock,
                         int64_t waited_us);
 
 /**
- * Counts the outcome of a caller of `pl_lock_count_caller` that makes no acquire.
+ * Counts the outcome for a thread that `pl_lock_count_caller` has counted, and that returns without making an acquire.
  *
  * @param lock       the lock
  * @param status     its outcome; `PL_OK` if it shares the hold of another thread
  * @param waited_us  how long it has waited, in microseconds; 0 or less if it has not
  */
-void pl_lock_count_outcome(struct pl_lock *lock, pl_status status, int64_t waited_us);
+void pl_lock_count_outcome(struct pl_lock *lock,
+                           pl_status status,
+                           int64_t waited_us);
 
 /**
  * Like `pl_lock_cancel`, for a program whose own deadline has passed. The acquire returns `PL_CANCELLED`, but counts
@@ -874,8 +880,9 @@ void pl_lock_count_outcome(struct pl_lock *lock, pl_status status, int64_t waite
 void pl_lock_cancel_overdue(struct pl_lock *lock);
 
 /**
- * Returns why the acquires of this lock object cannot use the server at present. A binding tells this to a caller that
- * has not got its turn, because the lock may well be free. Sends nothing, and does not block.
+ * Returns why the acquires of this lock object cannot use the server at present. A binding reports this error to a
+ * thread that has waited in vain for its turn at the object, because the lock itself may well be free. Sends nothing,
+ * and does not block.
  *
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
@@ -890,9 +897,9 @@ pl_status pl_lock_outage(const struct pl_lock *lock,
  * Returns whether a writer waits for this lock, which is held in shared mode. A binding asks this before it lets a
  * further thread share the hold, because readers that overlap could otherwise keep the writer out for ever.
  *
- * Sends nothing until a writer has come. From then on each call asks the server, until that finds none. A writer that
- * hangs counts for its session timeout and grace. An attempt of portalocker does not name its mode, and counts as a
- * waiting writer for twice the unavailable timeout.
+ * Sends nothing until a writer has come. From then on each call asks the server, until an answer shows that no writer
+ * waits. A writer that hangs counts for its session timeout and grace. An attempt of portalocker does not name its
+ * mode, and counts as a waiting writer for twice the unavailable timeout.
  *
  * @param lock        the lock
  * @param timeout_ms  how long to wait for the server, at most a year; a negative time counts as 0
@@ -902,8 +909,9 @@ bool pl_lock_writer_waits(const struct pl_lock *lock,
                           int64_t timeout_ms);
 
 /**
- * Says that the next acquire is a campaign after a lost term, for a program with its own loop of campaigns. If the
- * server refuses the login, that acquire waits up to the connect timeout for new credentials, as a waiter does.
+ * For a program that runs its own leader election on this lock: says that the next acquire tries to win back a lost
+ * lead. If the server refuses the login, that acquire waits up to the connect timeout for new credentials, as a waiter
+ * does.
  *
  * Does not block, and ignores `NULL` and a lock that was freed before.
  */
@@ -1007,7 +1015,8 @@ pl_status pl_client_new_cancellable(const struct pl_client *client,
  * holders, permits or the list of locks, `pl_client_ping` and `pl_client_flush`. Evictions, reaping, locks, elections, watches,
  * waits for events and other handles are not affected.
  *
- * A query notices it within 50 ms. Only a list in a cluster first finishes the look-up of a node's host name.
+ * A query notices the cancellation within 50 ms. The exception is `pl_list_locks` in a cluster, which first finishes
+ * looking up a node's host name.
  *
  * @param cancellable  a handle from `pl_client_new_cancellable`
  * @param error        receives the error; may be `NULL`
@@ -1052,8 +1061,9 @@ pl_status pl_election_new(const struct pl_client *client,
 bool pl_election_is_leader(const struct pl_election *election);
 
 /**
- * Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released.
- * It does not wait if the call comes from that callback, or from one for which that callback waits.
+ * Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released. To
+ * avoid a deadlock, it does not wait if it is called from that callback, or from another callback for which that one
+ * waits.
  */
 void pl_election_resign(struct pl_election *election);
 
@@ -1139,9 +1149,9 @@ void pl_error_free(struct pl_error *error);
  * The descriptor is readable as long as `pl_client_next_event` has an event to return. Do not read from it,
  * and do not close it. It is close-on-exec, and stays open until the client is freed.
  *
- * The queue is full at 4096 events. Then it drops `PL_EVENT_REAPED` and `PL_EVENT_TROUBLE`, and counts them in
- * a `PL_EVENT_OVERFLOW`. It still has room for one event of each other type for each lock. So a program that fetches
- * each result before it repeats the call misses none. Otherwise the later one replaces the earlier one.
+ * The queue is full at 4096 events. Then it drops `PL_EVENT_REAPED` and `PL_EVENT_TROUBLE`, and counts them in a
+ * `PL_EVENT_OVERFLOW`. A full queue still has room for one event of each other type for each lock; a second such event
+ * replaces the first. So a program misses no result if it fetches each one before it repeats the call that led to it.
  *
  * @param client  the client
  * @param fd      receives the descriptor
@@ -1415,8 +1425,8 @@ pl_status pl_probe_permits(const struct pl_client *client,
                            struct pl_error **error);
 
 /**
- * Asks who holds the first so many places of `pl_places_new`. It costs the server much less than `pl_probe_permits`.
- * Changes nothing. Blocks.
+ * Asks who holds the places of `pl_places_new` whose slots are below `places`. This costs the server much less than
+ * `pl_probe_permits`. Changes nothing. Blocks.
  *
  * @param client      the client
  * @param name        the name of the places
@@ -1598,8 +1608,8 @@ pl_status pl_lock_release_nowait(struct pl_lock *lock,
 
 /**
  * Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
- * run the job. It does that also without a connection, as after a loss. Only then it waits, up to 2 s. The period of a
- * shared hold stays: it may be another reader's too.
+ * run the job. The period is given back even if the lock has no connection, as after a loss. Only in that case does
+ * the call wait to give it back, for up to 2 s. The period of a shared hold stays: it may be another reader's too.
  *
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
@@ -1869,9 +1879,9 @@ const char *pl_event_log_line(const struct pl_event *event);
 bool pl_event_log_field(const struct pl_event *event, size_t index, struct pl_log_field *field);
 
 /**
- * Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's
- * channels are left out. It pings only channels that have the marks of a lock, and changes nothing. Blocks.
- * A semaphore has an entry under its name, beside those of its inner locks.
+ * Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's channels
+ * are left out. It pings only channels that it recognises as those of a lock, and changes nothing. Blocks. A semaphore
+ * has an entry under its name, beside those of its inner locks.
  *
  * @param client      the client
  * @param pattern     a pattern of Redis for the names, with `*`, `?`, `[a-z]` and `\`; `NULL` for all
@@ -2032,8 +2042,8 @@ pl_status pl_client_options_set_shared_connection(struct pl_client_options *opti
                                                   struct pl_error **error);
 
 /**
- * Sets how long the other end of a TCP connection may be silent before the operating system ends the
- * connection. The system sends its first question after half of that time. Has no effect on other sockets.
+ * Sets how long the other end of a TCP connection may be silent before the operating system ends the connection. The
+ * system sends its first keepalive packet after half of that time. Has no effect on other sockets.
  *
  * @param options  the options
  * @param ms       the time in milliseconds: 4000 to 43200000 (12 hours), or 0 for the default of the
@@ -2148,9 +2158,9 @@ pl_status pl_lock_options_set_timeout(struct pl_lock_options *options,
                                       struct pl_error **error);
 
 /**
- * Sets the longest time between two looks of the first waiter for a crashed holder. It looks every 22 ms at
- * first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, a waiter
- * backs off for one to three times this time at most.
+ * Sets the longest time between two checks by the first waiter whether the holder has crashed. The waiter checks every
+ * 22 ms at first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, a
+ * waiter backs off for one to three times this time at most.
  *
  * @param options  the options
  * @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 250
@@ -2188,8 +2198,8 @@ pl_status pl_lock_options_set_grace(struct pl_lock_options *options,
                                     struct pl_error **error);
 
 /**
- * Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release
- * does not wait for this time. The server keeps it, also after a loss or the end of the process.
+ * Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release does
+ * not wait for this time. The server stores this period, so it lasts also after a loss or the end of the process.
  *
  * @param options  the options
  * @param ms       the time in milliseconds: 0 to 31622400000 (a year). The default is 0
@@ -2215,9 +2225,10 @@ pl_status pl_lock_options_set_hold_at_most(struct pl_lock_options *options,
                                            struct pl_error **error);
 
 /**
- * Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until that ends.
- * portalocker and portalock 0.1 know no periods, and only this keeps them out. It ends when the client and its locks
- * are freed. Without it, a lock stays only if the server does not keep its period.
+ * Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until the period ends.
+ * portalocker and portalock 0.1 know no periods, and only the subscription keeps them out. The subscription also ends
+ * when the client and its locks are freed. Without this option, a lock stays subscribed only if the server does not
+ * keep its period.
  *
  * @param options  the options
  * @param linger   the default is true
@@ -2409,22 +2420,22 @@ pl_status pl_semaphore_new(const struct pl_client *client,
                            struct pl_error **error);
 
 /**
- * Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if
- * no permit is held. Of several, it is the lowest. Does not block.
+ * Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if no
+ * permit is held. If the object holds several permits, the result is the lowest slot. Does not block.
  */
 int32_t pl_lock_slot(const struct pl_lock *lock);
 
 /**
- * Returns one of the slots of a semaphore that takes several permits, in their order from `index` 0 on. -1 behind the
- * last one, or if no permit is held. Does not block.
+ * Returns one of the slots of a semaphore that takes several permits, in their order from `index` 0 on. -1 if `index`
+ * is past the last one, or if no permit is held. Does not block.
  */
 int32_t pl_lock_slot_at(const struct pl_lock *lock,
                         size_t index);
 
 /**
- * Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the plain
- * lock with this name. With one place, the fencing token belongs to the plain lock, and there is no slot. Each waiter
- * costs the server as much as one for each place, so few should wait.
+ * Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the
+ * plain lock with this name. With one place, the fencing token belongs to the plain lock, and there is no slot. A
+ * waiter costs the server as much as one plain waiter for each place, so few should wait.
  *
  * @param client   the client; may be freed before the lock
  * @param name     as in `pl_semaphore_new`
@@ -2493,7 +2504,8 @@ pl_status pl_hold_release_begin(struct pl_lock *lock,
                                 struct pl_error **error);
 
 /**
- * Like `pl_hold_release_wait`, in the way of `pl_hold_release_begin`.
+ * Like `pl_hold_release_wait`, but never waits for the server. The result is returned, or follows as an event, as with
+ * `pl_hold_release_begin`.
  */
 pl_status pl_hold_release_wait_begin(struct pl_lock *lock,
                                      pl_hold hold,
@@ -2502,7 +2514,8 @@ pl_status pl_hold_release_wait_begin(struct pl_lock *lock,
                                      struct pl_error **error);
 
 /**
- * Like `pl_hold_release_unused`, in the way of `pl_hold_release_begin`.
+ * Like `pl_hold_release_unused`, but never waits for the server. The result is returned, or follows as an event, as
+ * with `pl_hold_release_begin`.
  */
 pl_status pl_hold_release_unused_begin(struct pl_lock *lock,
                                        pl_hold hold,
@@ -2510,7 +2523,8 @@ pl_status pl_hold_release_unused_begin(struct pl_lock *lock,
                                        struct pl_error **error);
 
 /**
- * Like `pl_hold_verify`, in the way of `pl_hold_release_begin`. The event is a `PL_EVENT_VERIFIED`.
+ * Like `pl_hold_verify`, but never waits for the server. The result is returned, or follows as an event, as with
+ * `pl_hold_release_begin`. The event is a `PL_EVENT_VERIFIED`.
  */
 pl_status pl_hold_verify_begin(struct pl_lock *lock,
                                pl_hold hold,

@@ -82,7 +82,7 @@ pub type pl_state = i32;
 pub const PL_STATE_WAITING: pl_state = 1;
 /// Holds the lock.
 pub const PL_STATE_HELD: pl_state = 2;
-/// Has left the lock, but still answers a ping that counted it.
+/// The client has released the lock or stopped waiting. It answers only because the question reached it before it had left.
 pub const PL_STATE_LEAVING: pl_state = 3;
 
 /// The reason for a loss: one of the `PL_LOSS_…` numbers.

@@ -185,7 +185,7 @@ impl Cause {
 pub struct Come {
     /// The highest id among the writers that the caller knows. The called waiter joins with a higher id, to keep the order.
     pub after: HolderId,
-    /// The waiters that this call leaves out. The calls of the called waiter leave them out, too.
+    /// Waiters that were called before and did not come. This call skips them, and so does the next waiter when it calls.
     pub passed: Option<Passed>,
 }
 

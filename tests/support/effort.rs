@@ -1,6 +1,6 @@
 //! How often a test repeats its work with other seeds, states or settings.
 //!
-//! `./dev test` sets `PORTALOCK_BRIEF`, so that it ends in about ten minutes. `./dev check` and plain cargo do all the work.
+//! `./dev test` sets `PORTALOCK_BRIEF`, so that it ends sooner. `./dev check` and plain cargo do all the work.
 
 /// Whether this run leaves out the costliest repetitions.
 pub fn is_brief() -> bool {

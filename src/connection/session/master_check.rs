@@ -13,8 +13,8 @@ const SPACING_PART: u32 = 16;
 /// A master that answers `NOREPLICAS` to a holder.
 pub(crate) struct RefusingMaster<'a> {
     pub(crate) replication_id: &'a str,
-    /// The time during which the master is known to have refused under this id. Only this time counts, because a master also
-    /// changes its id when it creates or frees its replication backlog.
+    /// When the master is known to have had `replication_id` while it sent that error. A different id that is seen outside
+    /// this time proves no failover, because a master also gets a new id when it creates or frees its replication backlog.
     pub(crate) during: RangeInclusive<Instant>,
 }
 

@@ -9,7 +9,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::stats::Counters;
 
-/// The counts of one lock object. The parts of a composite share that of the whole, and only say what they meet.
+/// What one lock object adds to its client's statistics. A semaphore or a set has one tally, which its inner locks share, so
+/// that one acquire of the program counts once.
 ///
 /// A binding can let several threads take turns at one lock object. A thread that waits for its turn has not called the library
 /// yet, and may never do so. So the binding reports it here, as a "caller".

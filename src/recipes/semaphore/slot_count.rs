@@ -53,7 +53,8 @@ impl SlotCount {
     }
 }
 
-/// A count in progress. It is sent on the connection of a part, and sent again if that part gets another connection.
+/// A request for the number of used slots. It is sent on the connection of the semaphore's inner lock `part`, and sent again
+/// if that lock gets another connection.
 pub(super) struct Counting {
     part: usize,
     scope: Scope,

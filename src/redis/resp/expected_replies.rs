@@ -97,9 +97,9 @@ impl ExpectedReplies {
         self.counts(counts.iter().copied());
     }
 
-    /// Expects that none of the channels has a subscriber. Other expected replies contain a random id, so that the rest of a
-    /// partly received message cannot be taken for them. This one is safe without: it has line breaks, and no payload of the
-    /// protocol has.
+    /// Expects that none of the channels has a subscriber. Replies are compared as bytes, so the unread rest of a pub/sub
+    /// message must never look like one. Other replies contain a random id for that. This reply needs no id, because it has
+    /// line breaks, which none of the library's messages contains.
     pub(super) fn unfollowed(&mut self, channels: &[Name<'_>]) {
         self.outcome = Some(ExpectedOutcome::Unfollowed(channels.len()));
         self.counts(channels.iter().map(|channel| (*channel, 0)));

@@ -20,7 +20,8 @@ pub(crate) fn entries(reply: &Value) -> Vec<ListedEntry> {
 }
 
 impl Reply {
-    /// Reads a list of entries. An entry is `<term> <expiry> <pong>`. A pause has no pong.
+    /// Reads the hash with a lock's reservations, periods and pause. Each value has three words: an id of the master's time in
+    /// office, the expiry in milliseconds, and the holder's description in the form of a pong. A pause lacks the last one.
     pub(crate) fn entries(self) -> impl Iterator<Item = ListedEntry> {
         self.pairs().into_iter().filter_map(|(_, value)| {
             let text = value.text()?;
