@@ -310,7 +310,7 @@ impl Line {
         let crowding = self.crowding();
         let Place::Standing(standing) = &mut self.place else { return None };
         if standing.told.is_none() {
-            // A short line could move past a visitor's place while it is away.
+            // In a short line, the seats give waiters enough time for a reap scan.
             standing.may_visit &= self.length > self.seats.saturating_mul(4)
                 && standing.waiter.jitter < (VISITORS << 16) / self.length;
         }
