@@ -137,7 +137,7 @@ fn a_filter_builds_only_the_suites_that_can_have_its_tests() {
             matching_tests $filter
         done
         matching_tests 'a b'"#);
-    let chosen = "plain cargo test --test=redis -- capture::a_hand_over\n\
+    let chosen = "plain cargo test --no-tests=pass --test=redis -- capture::a_hand_over\n\
         optimised --test=sim -- \n\
         optimised --test=sim -- a_replay_of_a_seed\n\
         dev: a filter is the name of a suite";
