@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::base::pruning::prune_if_full;
 
-/// The reservation time of one or more lock objects. [`OwnTimes`] forgets it when the last of them drops this value.
+/// The reservation time of one or more lock objects. `OwnTimes` forgets it when the last of them drops this value.
 pub type OwnTime = Arc<Duration>;
 
 /// The reservation times of the lock objects that exist, by lock name.
