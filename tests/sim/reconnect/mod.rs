@@ -33,9 +33,9 @@ const SEEDS: u64 = 200;
 
 /// Few seeds show these faults. So the search begins with one that has.
 const RARE: [(Slip, u64); 6] = [
-    (Slip::Client(Mutant::RenewAtArrival), 193),
+    (Slip::Client(Mutant::RenewAtArrival), 534),
     (Slip::Client(Mutant::KeepEarlyEntry), 76),
-    (Slip::Client(Mutant::LeaveAloud), 39),
+    (Slip::Client(Mutant::LeaveAloud), 67),
     (Slip::Client(Mutant::SendPeriodOnce), 18),
     (Slip::Client(Mutant::SentinelMayBeAlone), 20),
     (Slip::Client(Mutant::ThreeSentinelsAreAll), 135),
