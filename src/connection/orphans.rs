@@ -14,7 +14,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::connection::session::Orphan;
 use crate::protocol::Names;
-use crate::redis::resp::{Answer, Commands, Frame};
+use crate::redis::resp::{Answer, Commands, Frame, Reason};
 use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn_when_possible;
 
@@ -187,9 +187,12 @@ fn await_removal(blocking: &mut BlockingConnection) -> Result<Result<()>> {
         if let Frame::Answer(Answer::Unreserved(_, outcome)) =
             blocking.next()?.ok_or_else(|| blocking.silence())?
         {
-            let is_denied = |words: &str| words.starts_with("NOPERM");
-            return Ok(outcome.map_err(|words| {
-                Error::new(if is_denied(&words) { Status::Denied } else { Status::Server }, words)
+            return Ok(outcome.map_err(|refusal| {
+                let is_denied = matches!(refusal.reason, Reason::Forbidden(_));
+                Error::new(
+                    if is_denied { Status::Denied } else { Status::Server },
+                    refusal.to_string(),
+                )
             }));
         }
     }

@@ -7,7 +7,7 @@ use super::seen::{Map, Reading, ServerInfo, number};
 use crate::base::error::{Cause, Result, Status};
 use crate::base::random::unique_id;
 use crate::protocol::Names;
-use crate::redis::resp::{Answer, Commands, Frame, Reply, rule};
+use crate::redis::resp::{Answer, Commands, Frame, Reason, Reply, rule};
 use crate::redis::server::BlockingConnection;
 
 const ROUND_TRIPS: usize = 15;
@@ -68,25 +68,27 @@ fn is_only_node(connection: &mut BlockingConnection) -> Result<bool> {
 /// Asks for the server's role with the commands that a member uses. If they are refused, returns the ACL rule that is missing.
 fn role_needs(connection: &mut BlockingConnection) -> Result<Option<&'static str>> {
     let is_resp2 = connection.server().version().is_resp2();
-    let Reply::Refused { code, .. } = say_hello(connection)? else { return Ok(None) };
+    let Some(reason) = say_hello(connection)?.reason() else { return Ok(None) };
     if is_resp2 && matches!(question(connection, &["ROLE"])?, Reply::Items(_)) {
         return Ok(None);
     }
-    Ok(Some(if code == "NOPERM" { rule::HELLO } else { rule::ROLE }))
+    Ok(Some(if matches!(reason, Reason::Forbidden(_)) { rule::HELLO } else { rule::ROLE }))
 }
 
 /// Returns the server's message if it refuses all writes, because it is full or cannot save. The test write is queued in a
 /// transaction and then discarded, so it changes nothing.
 fn no_writes(connection: &mut BlockingConnection, names: &Names) -> Result<Option<String>> {
     // If `MULTI` is refused, give up: outside a transaction, `INCR` would really change the counter.
-    if let Reply::Refused { .. } = question(connection, &["MULTI"])? {
+    if let Reply::Refused(_) = question(connection, &["MULTI"])? {
         return Ok(None);
     }
     let answer = question(connection, &["INCR", &names.fence_key().to_string()])?;
     question(connection, &["DISCARD"])?;
     Ok(match answer {
-        Reply::Refused { code, words } if ["MISCONF", "OOM"].contains(&code.as_str()) => {
-            Some(format!("{code} {words}"))
+        Reply::Refused(refusal)
+            if matches!(refusal.reason, Reason::CannotSave | Reason::OutOfMemory) =>
+        {
+            Some(refusal.to_string())
         }
         _ => None,
     })
@@ -135,7 +137,7 @@ fn info(connection: &mut BlockingConnection) -> Result<Reading> {
     for reply in questions(connection, sections.iter().map(|words| &words[..]))? {
         match reply {
             Reply::Text(text) => all.extend(info_fields(&text)),
-            Reply::Refused { code, words } => return Ok(Err(format!("{code} {words}"))),
+            Reply::Refused(refusal) => return Ok(Err(refusal.to_string())),
             _ => return Ok(Err("the answer has no text".to_owned())),
         }
     }
@@ -162,7 +164,7 @@ pub(super) fn config(connection: &mut BlockingConnection) -> Result<Reading> {
     for reply in questions(connection, settings.iter().map(|words| &words[..]))? {
         match reply {
             // A server may not know some settings, and leaves them out. If it refuses one, it refuses all.
-            Reply::Refused { code, words } => return Ok(Err(format!("{code} {words}"))),
+            Reply::Refused(refusal) => return Ok(Err(refusal.to_string())),
             reply => all.extend(map(reply)),
         }
     }
@@ -314,7 +316,7 @@ fn dry_run(
     let words: Vec<_> = ["ACL", "DRYRUN", user].iter().chain(command).copied().collect();
     Ok(match question(connection, &words)? {
         // A refusal of the dry run itself says nothing about the command in it.
-        Reply::Refused { words, .. } if !words.contains("Command '") => Permission::Unknown,
+        Reply::Refused(refusal) if refusal.reason != Reason::CommandNotFound => Permission::Unknown,
         reply => Permission::of(&reply),
     })
 }

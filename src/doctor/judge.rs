@@ -7,6 +7,7 @@ use super::finding::Finding;
 use super::rights::{Permission, Right};
 use super::seen::{Map, ServerInfo, number, span, speaks_resp2};
 use super::settings::{of_cluster, settings};
+use crate::redis::resp::{Reason, Refusal};
 
 /// With fewer free connections than this, the server counts as nearly full, even if less than 80 % are in use.
 const MIN_FREE: u64 = 8;
@@ -66,12 +67,12 @@ fn no_writes(words: &str) -> Finding {
 
 fn no_settings(words: &str) -> Finding {
     // An unknown command was renamed, and no ACL rule can allow it. So give other advice.
-    let fix = match words.to_ascii_lowercase().contains("unknown command") {
-        true => {
+    let fix = match Refusal::new(words).reason {
+        Reason::UnknownCommand => {
             "compare the server's configuration file, or the settings in the provider's console, with \
              docs/operations.md"
         }
-        false => {
+        _ => {
             "allow +config|get, or read the settings as another user and compare them with docs/operations.md"
         }
     };

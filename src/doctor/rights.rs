@@ -1,7 +1,7 @@
 //! Judges whether the user has the rights that locks need. `docs/operations.md` has the rules.
 
 use super::finding::Finding;
-use crate::redis::resp::{Reply, rule};
+use crate::redis::resp::{Lacks, Reason, Refusal, Reply, rule};
 
 /// A right that a member needs on the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,20 +62,16 @@ impl Permission {
     /// Reads the answer to the command itself, or to a dry run. A dry run reports a missing permission as a text, not
     /// as an error.
     pub(super) fn of(reply: &Reply) -> Self {
-        let words = match reply {
-            Reply::Refused { code, words } if code == "NOPERM" => words.as_str(),
-            Reply::Refused { words, .. } => {
-                let words = words.to_ascii_lowercase();
-                let missing = words.contains("unknown command") || words.contains("not found");
-                // Any other error comes after the check of permissions, so the command is allowed.
-                return if missing { Self::Missing } else { Self::Given };
-            }
-            Reply::Text(text) if text.contains("no permissions") => text.as_str(),
-            _ => return Self::Given,
+        let reason = match reply {
+            Reply::Text(text) => Refusal::of_dry_run(text).map(|refusal| refusal.reason),
+            reply => reply.reason(),
         };
-        match rule::is_about_names(words) {
-            true => Self::NoName,
-            false => Self::NoCommand,
+        match reason {
+            Some(Reason::Forbidden(Lacks::Command)) => Self::NoCommand,
+            Some(Reason::Forbidden(Lacks::Name)) => Self::NoName,
+            Some(Reason::UnknownCommand | Reason::CommandNotFound) => Self::Missing,
+            // Any other error comes after the check of permissions, so the command is allowed.
+            _ => Self::Given,
         }
     }
 }
@@ -207,7 +203,7 @@ mod tests {
     }
 
     fn refused(code: &str, words: &str) -> Reply {
-        Reply::Refused { code: code.to_owned(), words: words.to_owned() }
+        Reply::Refused(Refusal::new(&format!("{code} {words}")))
     }
 
     /// The texts are those of Redis 7.0.15.

@@ -5,7 +5,7 @@ use super::finding::Finding;
 use crate::base::error::Result;
 use crate::base::random::unique_id;
 use crate::protocol::Names;
-use crate::redis::resp::{Commands, Reply, refusal, rule};
+use crate::redis::resp::{Commands, Lacks, Reason, Reply};
 use crate::redis::server::BlockingConnection;
 
 const NAME: &str = "scripts";
@@ -20,10 +20,7 @@ pub(super) fn examine(connection: &mut BlockingConnection, unused: &Names) -> Re
     let mut answers = run(connection, unused, true)?;
     // A cluster node behind a `redis://` URL refuses a script that declares keys of several slots. Try again with only one key
     // declared, as the library does.
-    if answers
-        .iter()
-        .any(|reply| matches!(reply, Reply::Refused { code, .. } if code == "CROSSSLOT"))
-    {
+    if answers.iter().any(|reply| reply.reason() == Some(Reason::CrossSlot)) {
         answers = run(connection, unused, false)?;
     }
     Ok(judge(&answers))
@@ -43,16 +40,15 @@ fn run(
 fn judge(answers: &[Reply]) -> Finding {
     let why = "acquires with reconnect or fencing_clock fail, and holds with reconnect may end";
     for reply in answers {
-        let Reply::Refused { code, words } = reply else { continue };
-        if code == "NOPERM" && rule::is_about_names(words) {
+        let Reply::Refused(refusal) = reply else { continue };
+        if refusal.reason == Reason::Forbidden(Lacks::Name) {
             let found = "this user may not use the keys that the doctor's test scripts need";
             let fix = "name a lock with --lock, or run the doctor as a user with wider patterns";
             return Finding::unclear(NAME, found, "the server may refuse the scripts", fix);
         }
-        let reply = refusal::join(code, words);
-        let found = match refusal::split_command(&reply) {
-            (reply, "") => format!("the server refuses the scripts: {reply}"),
-            (reply, command) => {
+        let found = match refusal.split_command() {
+            (reply, None) => format!("the server refuses the scripts: {reply}"),
+            (reply, Some(command)) => {
                 format!("the server refuses {} in a script: {reply}", command.to_uppercase())
             }
         };

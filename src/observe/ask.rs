@@ -7,11 +7,11 @@ use super::answers::Answers;
 use super::conversation::Conversation;
 use super::ping::{Heard, Pings, Reach};
 use crate::api::Client;
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::Result;
 use crate::base::random::unique_id;
 use crate::connection::Via;
 use crate::protocol::{Name, Names};
-use crate::redis::resp::{Answer, Commands, Frame, Reply, refusal};
+use crate::redis::resp::{Answer, Commands, Frame, Reason, Reply};
 use crate::redis::server::BlockingConnection;
 
 /// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends. The number is
@@ -214,17 +214,14 @@ impl<'a> Observer<'a> {
 
 /// Fails if the reply is a refusal. `rule` is the ACL rule that allows the command.
 pub(super) fn accepted(reply: Reply, rule: &str) -> Result<Reply> {
-    let Reply::Refused { code, words } = reply else { return Ok(reply) };
-    let (status, text) = (refusal::status_of(&code, &words), refusal::join(&code, &words));
-    let hint =
-        if status == Status::Denied { format!(" (missing rule: {rule})") } else { String::new() };
-    Err(Error::new(status, format!("the server says: {text}{hint}")))
+    let Reply::Refused(refusal) = reply else { return Ok(reply) };
+    Err(refusal.error(&refusal.missing_rule(rule)))
 }
 
 /// `None` if the user may not send the command. Fails for any other refusal.
 pub(super) fn if_allowed(reply: Reply) -> Result<Option<Reply>> {
-    match accepted(reply, "") {
-        Err(error) if matches!(error.status(), Status::Denied | Status::Unsupported) => Ok(None),
-        reply => reply.map(Some),
+    if reply.reason().is_some_and(Reason::is_final) {
+        return Ok(None);
     }
+    accepted(reply, "").map(Some)
 }

@@ -6,7 +6,7 @@ use super::ask::{Observer, accepted};
 use crate::base::error::Result;
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{HolderId, Mode, Names, client_list};
-use crate::redis::resp::Reply;
+use crate::redis::resp::{Reason, Reply};
 
 /// A pattern for the helper channels that each lock has for its line, its readers and its writers.
 const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
@@ -80,7 +80,7 @@ fn look_up(observer: &mut Observer, plain: &Names, catalog: &mut Catalog) -> Res
             Reply::Number(0) => {}
             Reply::Number(_) => _ = catalog.channels.insert(channel.to_owned()),
             // Another master of the cluster has this name's keys, and the caller asks that one too.
-            Reply::Refused { code, .. } if code == "MOVED" => {}
+            Reply::Refused(refusal) if refusal.reason == Reason::Moved => {}
             _ => catalog.is_truncated = true,
         }
     }
@@ -123,7 +123,7 @@ fn page(
     scan: &[&str; 8],
     reply: Reply,
 ) -> Result<Option<(String, Vec<String>)>> {
-    if !matches!(&reply, Reply::Refused { words, .. } if words == "syntax error") {
+    if reply.reason() != Some(Reason::Syntax) {
         return read_page(reply);
     }
     // Redis 5 cannot select keys by their type.
@@ -141,7 +141,7 @@ fn page(
 }
 
 fn read_page(reply: Reply) -> Result<Option<(String, Vec<String>)>> {
-    if matches!(&reply, Reply::Refused { code, .. } if code != "LOADING") {
+    if reply.reason().is_some_and(|reason| reason != Reason::Loading) {
         return Ok(None);
     }
     let page = accepted(reply, "+scan")?.pairs().pop();

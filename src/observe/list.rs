@@ -19,7 +19,7 @@ use crate::base::options::{MAX_SPAN, check_length};
 use crate::base::random::unique_id;
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names, State};
-use crate::redis::resp::{Reply, rule};
+use crate::redis::resp::{Lacks, Reason};
 use crate::redis::server::BlockingConnection;
 use crate::routing;
 
@@ -373,7 +373,7 @@ impl Observer<'_> {
         for names in locks {
             let (published, line) = (self.reply()?, self.reply()?.pairs());
             let pause = if with_pauses { Pause::of(self.pause_left()?) } else { None };
-            if matches!(&published, Reply::Refused { words, .. } if rule::is_about_names(words)) {
+            if published.reason() == Some(Reason::Forbidden(Lacks::Name)) {
                 continue;
             }
             let in_line =

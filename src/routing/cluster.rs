@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::router::{SLOTS, SlotRange};
 use crate::base::error::{Error, Result, Status};
-use crate::redis::resp::{Commands, Reply, refusal};
+use crate::redis::resp::{Commands, Reason, Refusal, Reply};
 use crate::redis::server::{BlockingConnection, NodeTimeout, Server};
 use crate::redis::transport::Location;
 
@@ -60,12 +60,12 @@ pub(super) fn ask_report(connection: &mut BlockingConnection) -> Result<ClusterR
     let slots = connection.answer()?;
     let is_up = match &info {
         Reply::Text(text) => text.contains("cluster_state:ok"),
-        Reply::Refused { code, words } => return Err(refused(server, code, words)),
+        Reply::Refused(refusal) => return Err(refused(server, refusal)),
         _ => return Err(nonsense(server)),
     };
     let ranges = match &slots {
         Reply::Items(ranges) => ranges.iter().map(|range| read_range(range, server)).collect(),
-        Reply::Refused { code, words } => return Err(refused(server, code, words)),
+        Reply::Refused(refusal) => return Err(refused(server, refusal)),
         _ => None,
     };
     let ranges = ranges.ok_or_else(|| nonsense(server))?;
@@ -102,18 +102,17 @@ pub(super) fn is_host(host: &str) -> bool {
     !host.is_empty() && host != "?"
 }
 
-fn refused(server: &Server, code: &str, words: &str) -> Error {
-    let reply = refusal::join(code, words);
-    match refusal::status_of(code, words) {
-        Status::Denied => {
+fn refused(server: &Server, refusal: &Refusal) -> Error {
+    match refusal.reason {
+        Reason::Forbidden(_) => {
             let rules = "(missing rules: +cluster|slots +cluster|info)";
-            Error::new(Status::Denied, format!("{server} says: {reply} {rules}"))
+            Error::new(Status::Denied, format!("{server} says: {refusal} {rules}"))
         }
-        _ if words.contains("cluster support disabled") => {
-            let text = format!("{server} is not a cluster node: {reply}");
+        Reason::NoCluster => {
+            let text = format!("{server} is not a cluster node: {refusal}");
             Error::new(Status::Unsupported, text)
         }
-        status => Error::new(status, format!("{server} says: {reply}")),
+        reason => Error::new(reason.status(), format!("{server} says: {refusal}")),
     }
 }
 

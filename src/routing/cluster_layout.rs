@@ -5,7 +5,7 @@ use super::router::{SLOTS, SlotRange};
 use super::target::Target;
 use crate::base::cancellation::Cancellation;
 use crate::base::error::{Error, Result, Status};
-use crate::redis::resp::{Commands, Reply, refusal};
+use crate::redis::resp::{Commands, Reply};
 use crate::redis::server::{BlockingConnection, Server};
 use crate::redis::transport::Location;
 
@@ -186,7 +186,7 @@ fn list(connection: &mut BlockingConnection) -> Result<NodeList> {
     connection.send(commands);
     Ok(match connection.answer()? {
         Reply::Text(text) => Ok(text.lines().filter_map(read_node).collect()),
-        Reply::Refused { code, words } => Err(refusal::join(&code, &words)),
+        Reply::Refused(refusal) => Err(refusal.to_string()),
         _ => Err("it does not answer".to_owned()),
     })
 }

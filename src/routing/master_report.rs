@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::router::MasterReport;
 use crate::base::error::{Error, Result, Status};
-use crate::redis::resp::{Commands, Frame, Reply, refusal};
+use crate::redis::resp::{Commands, Frame, Reason, Refusal, Reply};
 use crate::redis::server::BlockingConnection;
 use crate::redis::transport::{Address, Location};
 
@@ -46,7 +46,7 @@ pub(super) fn ask(
             Some(place) => place,
             None => return Err(nonsense(connection)),
         },
-        Reply::Refused { code, words } => return Err(refused(connection, &code, &words)),
+        Reply::Refused(refusal) => return Err(refused(connection, &refusal)),
         _ => return Ok(None),
     };
     let number = |field: &str| field_of(&about, field)?.parse::<u64>().ok();
@@ -66,7 +66,8 @@ pub(super) fn ask(
         down_after: number("down-after-milliseconds").map(Duration::from_millis),
         sentinels: number("num-other-sentinels").map(|others| others + 1),
         asked,
-        backed: is_backed(&quorum),
+        // If the user may not send `CKQUORUM`, the sentinel is believed.
+        backed: quorum.reason() != Some(Reason::NoMajority),
     }))
 }
 
@@ -109,23 +110,13 @@ fn field_of<'a>(pairs: &'a [(Reply, Reply)], field: &str) -> Option<&'a str> {
     }
 }
 
-/// Whether a reply to `SENTINEL CKQUORUM` shows that the sentinel sees a majority of all sentinels. "NOQUORUM" without the word
-/// "majority" only means that no failover can begin. If the user may not send the command, the sentinel is believed.
-fn is_backed(reply: &Reply) -> bool {
-    match reply {
-        Reply::Refused { code, words } => code != "NOQUORUM" || !words.contains("majority"),
-        _ => true,
-    }
-}
-
-fn refused(connection: &BlockingConnection, code: &str, words: &str) -> Error {
+fn refused(connection: &BlockingConnection, refusal: &Refusal) -> Error {
     let of = connection.server();
-    let reply = refusal::join(code, words);
-    match refusal::status_of(code, words) {
+    match refusal.reason.status() {
         Status::Unsupported => {
-            Error::new(Status::NotRedis, format!("{of} is not a sentinel: {reply}"))
+            Error::new(Status::NotRedis, format!("{of} is not a sentinel: {refusal}"))
         }
-        status => Error::new(status, format!("a sentinel, {of}, says: {reply}")),
+        status => Error::new(status, format!("a sentinel, {of}, says: {refusal}")),
     }
 }
 
@@ -137,22 +128,8 @@ fn nonsense(connection: &BlockingConnection) -> Error {
 mod tests {
     use super::*;
 
-    fn refusal(code: &str, words: &str) -> Reply {
-        Reply::Refused { code: code.to_owned(), words: words.to_owned() }
-    }
-
     fn text(text: &str) -> Reply {
         Reply::Text(text.to_owned())
-    }
-
-    #[test]
-    fn a_sentinel_without_a_majority_is_not_believed() {
-        assert!(is_backed(&text("OK 3 usable Sentinels. Quorum can be reached")));
-        let lonely = "1 usable Sentinels. Not enough available Sentinels to reach the majority and authorize a failover";
-        assert!(!is_backed(&refusal("NOQUORUM", lonely)));
-        let picky = "2 usable Sentinels. Not enough available Sentinels to reach the specified quorum for this master";
-        assert!(is_backed(&refusal("NOQUORUM", picky)));
-        assert!(is_backed(&refusal("NOPERM", "User x has no permissions")));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use redis::Value;
 
+use super::refusal::{Reason, Refusal};
 use crate::base::error::Error;
 use crate::base::lua::Script;
 use crate::protocol::hold::KeyCheck;
@@ -269,7 +270,7 @@ pub(crate) enum Answer {
     /// A claim has met the reservation of a holder that announces this time.
     Met(Time),
     /// The reservation with this id is removed, or the server's error.
-    Unreserved(HolderId, Result<(), String>),
+    Unreserved(HolderId, Result<(), Refusal>),
     /// Whether the server has stored the period of the hold with this number.
     Period { hold: u64, is_stored: bool },
     /// Whether an entry excludes the member, or why the server cannot tell now.
@@ -314,13 +315,7 @@ pub(crate) enum Reply {
     Number(i64),
     Pairs(Vec<(Reply, Reply)>),
     Items(Vec<Reply>),
-    /// The server refuses.
-    Refused {
-        /// The first word: the kind of error.
-        code: String,
-        /// The rest of the error.
-        words: String,
-    },
+    Refused(Refusal),
     Other,
 }
 
@@ -337,6 +332,11 @@ impl Reply {
             Value::Array(items) => Self::Items(items.iter().map(Self::of).collect()),
             other => text_of(other).map_or(Self::Other, Self::Text),
         }
+    }
+
+    /// Why the server has refused the command. `None` if it has not.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        if let Self::Refused(refusal) = self { Some(refusal.reason) } else { None }
     }
 
     /// The pairs of a map. RESP2 sends a map as a flat list. Empty for other replies.

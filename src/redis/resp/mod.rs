@@ -13,6 +13,7 @@ pub(crate) mod catalog;
 mod channel_list;
 mod commands;
 mod expected_replies;
+pub(crate) mod failure;
 mod fencing;
 mod frame;
 pub(crate) mod hello;
@@ -27,7 +28,7 @@ pub(crate) mod refusal;
 pub(crate) mod reply;
 mod reservations;
 pub(crate) mod rule;
-pub(crate) mod script;
+mod script;
 pub(crate) mod writer;
 
 pub(crate) use answer::{
@@ -44,4 +45,5 @@ pub(crate) use holders::Holders;
 pub(crate) use login::Login;
 pub(crate) use offers::{OfferNews, OfferStep, offer_channel};
 pub(crate) use pause::{PauseLeft, millis_of};
+pub(crate) use refusal::{Lacks, Reason, Refusal};
 pub(crate) use reservations::{ClaimArguments, claim_outcome, term_and_age};

@@ -2,6 +2,7 @@
 
 use super::answer::{Expect, Reply};
 use super::commands::{Commands, words};
+use super::refusal::Reason;
 use super::writer::Word;
 use crate::base::lua::{Script, lua};
 use crate::protocol::shape::Role;
@@ -111,7 +112,11 @@ impl OfferNews {
                 },
                 _ => Self::Unknown,
             },
-            Reply::Refused { code, .. } if code == "NOPERM" || code == "ERR" => Self::Forbidden,
+            Reply::Refused(refusal)
+                if matches!(refusal.reason, Reason::Forbidden(_)) || refusal.is_generic() =>
+            {
+                Self::Forbidden
+            }
             _ => Self::Unknown,
         }
     }

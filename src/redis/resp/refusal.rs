@@ -1,17 +1,308 @@
-//! The errors that servers send: their meaning, and how much of them is shown.
+//! The errors that servers send. Only this file reads their words, and all other code matches on the [`Reason`].
 
-use redis::ServerError;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use redis::Value;
 
 use super::login::Login;
-use crate::base::error::Status;
+use crate::base::error::{Cause, Error, Status};
 
 /// Longer texts are cut to this number of characters.
 const MAX_SHOWN: usize = 300;
 
-/// The part of an error that may be shown. Arguments of unknown commands, control characters and overlong text are
-/// removed.
+/// An error that a server has sent. `Display` shows the part that is fit for a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) reason: Reason,
+    /// The command that the error names, if it is one whose refusal has a meaning of its own.
+    pub(super) command: Option<NamedCommand>,
+    /// The error's code and words, without the arguments that the server repeats for an unknown command.
+    line: Box<str>,
+}
+
+/// Why a server refuses a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason {
+    WrongPassword,
+    NotLoggedIn,
+    /// The server has no password, and so accepts only clients on its own host.
+    ProtectedMode,
+    TooManyClients,
+    NoResp3,
+    NoSuchDatabase,
+
+    /// The user lacks an ACL rule.
+    Forbidden(Lacks),
+    /// The user may run the script, but lacks an ACL rule for a command in it.
+    ForbiddenInScript(Lacks),
+    UnknownCommand,
+    UnknownSubcommand,
+    /// The server knows `ACL DRYRUN`, but not the command that it is asked to try.
+    CommandNotFound,
+    /// The server knows the command, but not one of its options.
+    Syntax,
+    /// The server does not have the script with this hash.
+    UnknownScript,
+    /// The key's value does not fit the command: `INCR` finds no number, or the largest one.
+    WrongValue,
+
+    /// A script is running for too long.
+    Busy,
+    Loading,
+    OutOfMemory,
+    CannotSave,
+    /// The master has fewer replicas than `min-replicas-to-write` demands.
+    TooFewReplicas,
+    /// The server is a replica.
+    ReadOnly,
+    /// The server is a replica without a link to its master.
+    MasterDown,
+    /// A command in a script has met a state that passes, such as a full memory, but the error's code does not show that.
+    NotNowInScript,
+
+    /// The server is not a node of a cluster.
+    NoCluster,
+    /// Another node has the slot.
+    Moved,
+    /// The slot is being moved, and the next node has the key if it exists.
+    Ask,
+    /// The slot is being moved, and this node has only some of the keys.
+    TryAgain,
+    /// A script has used a key that this node does not have, for example while the slot is being moved.
+    KeyNotLocal,
+    /// The command's keys are in different slots.
+    CrossSlot,
+    /// No node has the slot. Other slots may work.
+    SlotUnserved,
+    ClusterDown,
+    /// The sentinel does not see a majority of all sentinels.
+    NoMajority,
+
+    Other,
+}
+
+/// The kind of ACL rule that a user lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lacks {
+    Command,
+    /// A pattern for a key or a channel.
+    Name,
+}
+
+/// A command that an error names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NamedCommand {
+    Hello,
+    Ping,
+    EvalSha,
+}
+
+impl Refusal {
+    /// Classifies an error, given as its code and its words in one line.
+    pub(crate) fn new(line: &str) -> Self {
+        let line = without_arguments(line);
+        let (code, words) = line.split_once(' ').unwrap_or((line, ""));
+        let words = without_names(words);
+        let command = match words.to_ascii_lowercase() {
+            lower if lower.contains("hello") => Some(NamedCommand::Hello),
+            lower if lower.contains("evalsha") => Some(NamedCommand::EvalSha),
+            _ => words.contains("'ping'").then_some(NamedCommand::Ping),
+        };
+        Self { reason: classify(code, &words), command, line: line.into() }
+    }
+
+    /// The refusal in a reply. `None` unless the reply is an error.
+    pub(crate) fn of(reply: &Value) -> Option<Self> {
+        let Value::ServerError(error) = reply else { return None };
+        Some(Self::new(&format!("{} {}", error.code(), error.details().unwrap_or_default())))
+    }
+
+    /// The refusal that `ACL DRYRUN` predicts. Its reply is a text, and not an error. `None` if the command is allowed.
+    pub(crate) fn of_dry_run(text: &str) -> Option<Self> {
+        text.contains("no permissions").then(|| Self::new(&format!("NOPERM {text}")))
+    }
+
+    fn code(&self) -> &str {
+        self.line.split(' ').next().unwrap_or_default()
+    }
+
+    /// Whether the code is `ERR`. Servers use that for all that they cannot do, and have other codes for states that pass.
+    pub(crate) fn is_generic(&self) -> bool {
+        self.code() == "ERR"
+    }
+
+    /// The words after the code, as they may be shown.
+    pub(crate) fn words(&self) -> String {
+        clean(self.line.split_once(' ').map_or("", |(_, words)| words))
+    }
+
+    /// Whether this reply to `EVALSHA` refuses the command itself. Not all servers name the command.
+    pub(crate) fn forbids_hashes(&self) -> bool {
+        self.command == Some(NamedCommand::EvalSha)
+            || self.reason.is_unknown()
+            || self.reason == Reason::Forbidden(Lacks::Command)
+    }
+
+    /// Whether this reply to `HELLO 3` shows that the server speaks only RESP2. It may be older than RESP3, or refuse `HELLO` in
+    /// general or to this user.
+    pub(crate) fn shows_resp2_only(&self) -> bool {
+        match self.reason {
+            Reason::NoResp3 | Reason::Forbidden(_) => true,
+            // Without a login, Valkey 9 does not say that it does not know a command. Servers that know `HELLO` name it.
+            Reason::NotLoggedIn => self.command != Some(NamedCommand::Hello),
+            reason => reason.is_unknown(),
+        }
+    }
+
+    /// Whether the error repeats the user or the password. Servers repeat arguments in unpredictable ways.
+    pub(super) fn repeats(&self, login: &Login) -> bool {
+        login.is_in(&self.line)
+    }
+
+    /// Splits the text of a script's error from the command that `named_errors.lua` has added, if there is one.
+    pub(crate) fn split_command(&self) -> (String, Option<String>) {
+        let shown = self.to_string();
+        // A user's name can begin with `@` too, but more words follow it.
+        match shown.rsplit_once(" @").filter(|(_, command)| !command.contains(' ')) {
+            Some((text, command)) => (text.to_owned(), Some(command.to_owned())),
+            None => (shown, None),
+        }
+    }
+
+    /// The end of a message that names this ACL rule as missing. Empty if the refusal has another reason.
+    pub(crate) fn missing_rule(&self, rule: &str) -> String {
+        match self.reason {
+            Reason::Forbidden(_) => format!(" (missing rule: {rule})"),
+            _ => String::new(),
+        }
+    }
+
+    /// The error for the user. Its message ends with `hint`.
+    pub(crate) fn error(&self, hint: &str) -> Error {
+        Error::new(self.reason.status(), format!("the server says: {self}{hint}"))
+            .caused_by(self.reason.cause())
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(format!("{} {}", self.code(), self.words()).trim_end())
+    }
+}
+
+/// Finds the reason for an error. `words` has no name of a user, a key or a channel.
+fn classify(code: &str, words: &str) -> Reason {
+    use Reason::*;
+    let has = |parts: &[&str]| parts.iter().any(|part| words.contains(part));
+    let begins = |starts: &[&str]| starts.iter().any(|start| words.starts_with(start));
+    // Redis writes "unknown" in lower case. Other servers do not.
+    let lower = words.to_ascii_lowercase();
+    let lacks = if has(&["access"]) { Lacks::Name } else { Lacks::Command };
+    match code {
+        "WRONGPASS" => WrongPassword,
+        "NOAUTH" => NotLoggedIn,
+        "DENIED" => ProtectedMode,
+        "NOPROTO" => NoResp3,
+        "NOPERM" => Forbidden(lacks),
+        "NOSCRIPT" => UnknownScript,
+        "WRONGTYPE" => WrongValue,
+        "BUSY" => Busy,
+        "LOADING" => Loading,
+        "OOM" => OutOfMemory,
+        "MISCONF" => CannotSave,
+        "NOREPLICAS" => TooFewReplicas,
+        "READONLY" => ReadOnly,
+        "MASTERDOWN" => MasterDown,
+        "MOVED" => Moved,
+        "ASK" => Ask,
+        "TRYAGAIN" => TryAgain,
+        "CROSSSLOT" => CrossSlot,
+        "CLUSTERDOWN" if has(&["not served"]) => SlotUnserved,
+        "CLUSTERDOWN" => ClusterDown,
+        // Without that word, the sentinel sees a majority, but too few for a failover to begin.
+        "NOQUORUM" if has(&["majority"]) => NoMajority,
+        // Some errors name the command in between, as in "Unknown PUBSUB subcommand".
+        _ if lower.starts_with("unknown ") && lower.contains("command") => {
+            let is_subcommand = !lower.starts_with("unknown command") && has(&["subcommand"]);
+            if is_subcommand { UnknownSubcommand } else { UnknownCommand }
+        }
+        _ if lower.starts_with("command ") && has(&["not found"]) => CommandNotFound,
+        _ if begins(&["AUTH ", "Client sent AUTH", "invalid password"]) => WrongPassword,
+        _ if begins(&["wrong number of arguments for 'auth'"]) => WrongPassword,
+        _ if begins(&["DB index is out of range", "invalid DB index"]) => NoSuchDatabase,
+        _ if begins(&["SELECT is not allowed"]) => NoSuchDatabase,
+        _ if begins(&["max number of clients"]) => TooManyClients,
+        _ if words == "syntax error" => Syntax,
+        _ if has(&["cluster support disabled"]) => NoCluster,
+        "ERR" if has(&["not an integer", "overflow"]) => WrongValue,
+        // The rest are errors of a command in a script. Redis 6 and older put the command's code among the words.
+        _ if has(&["NOPERM", "user executing the script", "ACL failure"]) => {
+            ForbiddenInScript(lacks)
+        }
+        _ if has(&["non local key"]) => KeyNotLocal,
+        _ if has(&["NOREPLICAS"]) => TooFewReplicas,
+        _ if has(&["BUSY", "LOADING", "OOM", "MISCONF", "READONLY", "MASTERDOWN"])
+            || has(&["TRYAGAIN", "CLUSTERDOWN", "cluster is down"]) =>
+        {
+            NotNowInScript
+        }
+        _ => Other,
+    }
+}
+
+impl Reason {
+    /// The status for the user. [`Status::Server`] means that a retry can succeed.
+    pub(crate) fn status(self) -> Status {
+        match self {
+            Self::WrongPassword | Self::NotLoggedIn => Status::Auth,
+            Self::Forbidden(_) | Self::ProtectedMode => Status::Denied,
+            Self::NoResp3 | Self::Moved | Self::CrossSlot => Status::Unsupported,
+            Self::UnknownCommand | Self::UnknownSubcommand => Status::Unsupported,
+            Self::NoSuchDatabase => Status::Invalid,
+            _ => Status::Server,
+        }
+    }
+
+    pub(super) fn cause(self) -> Option<Cause> {
+        match self {
+            Self::TooManyClients => Some(Cause::TooManyClients),
+            Self::UnknownCommand | Self::UnknownSubcommand => Some(Cause::UnknownCommand),
+            Self::Forbidden(Lacks::Name) => Some(Cause::ForbiddenName),
+            _ => None,
+        }
+    }
+
+    /// Whether the server will never answer this command to this user.
+    pub(crate) fn is_final(self) -> bool {
+        matches!(self.status(), Status::Denied | Status::Unsupported)
+    }
+
+    /// Whether the server does not know the command or its subcommand.
+    pub(super) fn is_unknown(self) -> bool {
+        matches!(self, Self::UnknownCommand | Self::UnknownSubcommand)
+    }
+
+    /// Whether only the master of a slot refuses for this reason. A node first checks that the slot is its own and that the
+    /// cluster is up.
+    pub(crate) fn is_the_masters(self) -> bool {
+        use Reason::*;
+        matches!(self, Ask | Busy | CannotSave | TooFewReplicas | OutOfMemory)
+    }
+
+    /// Whether the reason is a state of the server that passes.
+    pub(super) fn is_passing(self) -> bool {
+        use Reason::*;
+        matches!(self, Busy | Loading | OutOfMemory | CannotSave | TooFewReplicas | NotNowInScript)
+            || matches!(self, ReadOnly | MasterDown | TryAgain | SlotUnserved | ClusterDown)
+    }
+}
+
+/// Makes a server's words fit to be shown, without control characters and overlong text.
 pub(crate) fn clean(words: &str) -> String {
-    let printable = without_arguments(words).chars().map(|c| if c.is_control() { ' ' } else { c });
+    let printable = words.chars().map(|c| if c.is_control() { ' ' } else { c });
     let mut shown: String = printable.clone().take(MAX_SHOWN).collect();
     if printable.count() > MAX_SHOWN {
         shown.push('…');
@@ -19,170 +310,22 @@ pub(crate) fn clean(words: &str) -> String {
     shown.trim().to_owned()
 }
 
-/// The code and the words of an error, in one line.
-pub(crate) fn shown(error: &ServerError) -> String {
-    join(error.code(), &clean(details(error)))
+/// Cuts off the arguments that Redis repeats for an unknown command. They can be a password.
+fn without_arguments(line: &str) -> &str {
+    line.find(", with args").map_or(line, |end| &line[..end])
 }
 
-/// An error of the login, in one line. Servers repeat arguments in unpredictable ways, and those of the login are
-/// secret. So an error that contains one of them is not shown.
-pub(super) fn shown_at_login(error: &ServerError, login: Option<&Login>) -> String {
-    let words = details(error);
-    let is_secret = |text| login.is_some_and(|login| login.is_in(text));
-    match is_secret(error.code()) || is_secret(without_arguments(words)) {
-        true => "the answer is not shown, because it repeats the login".to_owned(),
-        false => join(error.code(), &clean(words)),
-    }
-}
-
-fn without_arguments(words: &str) -> &str {
-    words.find(", with args").map_or(words, |end| &words[..end])
-}
-
-/// Tells whether the server's own words in an error contain `part`. Errors also repeat the names of users, keys and channels,
-/// and a user named `data-access` must not change what an error means.
-pub(crate) fn says(words: &str, part: &str) -> bool {
-    // The name of a key or a channel comes after these words. That of a user has no spaces.
-    let words = without_arguments(words).split_inclusive(" to access").next().unwrap_or_default();
-    match words.split_once(" has no permissions ") {
+/// Removes the names of users, keys and channels from an error's words. Otherwise a user named `data-access` would change what
+/// the error means.
+fn without_names(words: &str) -> String {
+    // The name of a key or a channel comes after these words.
+    let words = words.split_inclusive("permissions to access").next().unwrap_or_default();
+    // A user's name has no spaces. The forms are "User NAME has no permissions" and "User 'NAME' not found".
+    match words.split_once(" has no ") {
         Some((subject, rest)) => {
-            let before_user = subject.rsplit_once(' ').map_or("", |(before, _)| before);
-            before_user.contains(part) || rest.contains(part)
+            format!("{} {rest}", subject.rsplit_once(' ').map_or("", |(before, _)| before))
         }
-        None => words.contains(part),
-    }
-}
-
-/// Splits the error of a script from the command that `named_errors.lua` has added. The command is empty if there is none.
-pub(crate) fn split_command(shown: &str) -> (&str, &str) {
-    // A user's name can begin with `@` too, but more words follow it.
-    shown.rsplit_once(" @").filter(|(_, command)| !command.contains(' ')).unwrap_or((shown, ""))
-}
-
-pub(crate) fn join(code: &str, words: &str) -> String {
-    format!("{code} {words}").trim_end().to_owned()
-}
-
-/// The words of an error without its code.
-pub(crate) fn details(error: &ServerError) -> &str {
-    error.details().unwrap_or_default()
-}
-
-/// The status for an error. [`Status::Server`] means that a retry can succeed.
-pub(crate) fn status_of(code: &str, words: &str) -> Status {
-    match code {
-        "WRONGPASS" | "NOAUTH" => Status::Auth,
-        // Redis sends `DENIED` in protected mode, to clients on other hosts.
-        "NOPERM" | "DENIED" => Status::Denied,
-        "NOPROTO" | "MOVED" | "CROSSSLOT" => Status::Unsupported,
-        "ERR" if is_unknown(words) => Status::Unsupported,
-        "ERR" if is_of_password(words) => Status::Auth,
-        "ERR" if is_of_database(words) => Status::Invalid,
-        _ => Status::Server,
-    }
-}
-
-/// Whether only a master of the slot sends this error. A node first checks that the slot is its own and that the
-/// cluster is up.
-pub(crate) fn is_the_masters(code: &str) -> bool {
-    matches!(code, "ASK" | "BUSY" | "MISCONF" | "NOREPLICAS" | "OOM")
-}
-
-/// Whether the server refuses because it has too many connections.
-pub(super) fn is_full(words: &str) -> bool {
-    words.starts_with("max number of clients")
-}
-
-/// Whether the server does not know the command.
-pub(super) fn is_unknown(words: &str) -> bool {
-    // Redis writes "unknown" in lower case. Other servers do not. Some errors name the command in between, as in
-    // "unknown PUBSUB subcommand".
-    let words = words.to_ascii_lowercase();
-    words.starts_with("unknown ") && words.contains("command")
-}
-
-fn is_of_password(words: &str) -> bool {
-    ["AUTH ", "Client sent AUTH", "invalid password", "wrong number of arguments for 'auth'"]
-        .iter()
-        .any(|start| words.starts_with(start))
-}
-
-fn is_of_database(words: &str) -> bool {
-    ["DB index is out of range", "invalid DB index", "SELECT is not allowed"]
-        .iter()
-        .any(|start| words.starts_with(start))
-}
-
-/// Whether the server will never answer this command to this user.
-pub(crate) fn is_forbidden(error: &ServerError) -> bool {
-    let status = status_of(error.code(), details(error));
-    matches!(status, Status::Denied | Status::Unsupported)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_arguments_of_an_unknown_command_are_not_shown() {
-        for reply in [
-            "unknown command `AUTH`, with args beginning with: `me`, `hunter2`, ",
-            "unknown command 'AUTH', with args beginning with: 'me' 'hunter2'",
-        ] {
-            assert!(is_unknown(reply) && !clean(reply).contains("hunter2"), "{reply}");
-        }
-        assert_eq!(clean("a\u{1b}[2Jb\r\n"), "a [2Jb");
-        let long = clean(&"é".repeat(1_000));
-        assert_eq!((long.chars().count(), long.ends_with('…')), (MAX_SHOWN + 1, true));
-    }
-
-    #[test]
-    fn the_names_in_an_error_do_not_change_its_meaning() {
-        for name in ["data-access", "evalsha", "NOREPLICAS", "'ping'", "HELLO", "@home"] {
-            let part = name.trim_start_matches("data-");
-            for words in [
-                format!("User {name} has no permissions to run the 'publish' command"),
-                format!(
-                    "ACL failure in script: User {name} has no permissions to run the 'time' command"
-                ),
-                format!("unknown command 'AUTH', with args beginning with: '{name}'"),
-            ] {
-                assert!(!says(&words, part) && says(&words, "command"), "{words}");
-                assert_eq!(split_command(&words).1, "");
-                assert_eq!(split_command(&format!("{words} @time")), (&*words, "time"));
-            }
-            let words = format!("User me has no permissions to access the 'a {name} command' key");
-            assert!(says(&words, "access") && !says(&words, "command"), "{words}");
-            assert_eq!(says(&words, part), part == "access");
-        }
-    }
-
-    /// The errors are those of Redis 2.8 to 8.
-    #[test]
-    fn each_error_has_its_status() {
-        for (code, words, expected) in [
-            ("WRONGPASS", "invalid username-password pair or user is disabled.", Status::Auth),
-            ("NOAUTH", "Authentication required.", Status::Auth),
-            ("ERR", "invalid password", Status::Auth),
-            ("ERR", "Client sent AUTH, but no password is set", Status::Auth),
-            ("ERR", "AUTH <password> called without any password configured", Status::Auth),
-            ("NOPERM", "this user has no permissions", Status::Denied),
-            ("DENIED", "Redis is running in protected mode because", Status::Denied),
-            ("NOPROTO", "unsupported protocol version", Status::Unsupported),
-            ("ERR", "unknown command 'PUBSUB', with args", Status::Unsupported),
-            ("ERR", "unknown subcommand 'SHARDNUMSUB'. Try PUBSUB HELP.", Status::Unsupported),
-            ("ERR", "Unknown PUBSUB subcommand or wrong number", Status::Unsupported),
-            ("MOVED", "866 127.0.0.1:7001", Status::Unsupported),
-            ("ERR", "DB index is out of range", Status::Invalid),
-            ("ERR", "invalid DB index", Status::Invalid),
-            ("ERR", "SELECT is not allowed in cluster mode", Status::Invalid),
-            ("ERR", "max number of clients reached", Status::Server),
-            ("ERR", "something else", Status::Server),
-            ("LOADING", "Redis is loading the dataset in memory", Status::Server),
-            ("BUSY", "Redis is busy running a script.", Status::Server),
-            ("READONLY", "You can't write against a read only replica.", Status::Server),
-        ] {
-            assert_eq!(status_of(code, words), expected, "{code} {words}");
-        }
+        None if words.starts_with("User '") => String::new(),
+        None => words.to_owned(),
     }
 }

@@ -1,7 +1,6 @@
 //! The ACL rules that a user needs, and the rule that an error is about.
 
 use super::answer::Expect;
-use super::refusal;
 
 pub(crate) const SUBSCRIBE: &str = "+subscribe";
 pub(crate) const UNSUBSCRIBE: &str = "+unsubscribe";
@@ -53,16 +52,6 @@ const IN_CLUSTER: [(&str, &str); 9] = [
     (LINE_KEY, "~{NAME*}~lock-line"),
 ];
 
-/// Whether an error is about a channel or a key, and not about the command.
-pub(crate) fn is_about_names(words: &str) -> bool {
-    refusal::says(words, "access")
-}
-
-/// The rule that is missing, according to an error with these words.
-pub(crate) fn missing(expect: Expect, words: &str, in_cluster: bool) -> Option<&'static str> {
-    missing_of_one(expect, words).map(|rule| in_topology(rule, in_cluster))
-}
-
 /// A rule for one server, or for a cluster.
 pub(crate) fn in_topology(rule: &'static str, in_cluster: bool) -> &'static str {
     if in_cluster { sharded(rule) } else { rule }
@@ -74,16 +63,8 @@ pub(crate) fn sharded(rule: &'static str) -> &'static str {
     other.map_or(rule, |(_, sharded)| sharded)
 }
 
-fn missing_of_one(expect: Expect, words: &str) -> Option<&'static str> {
-    match (is_about_names(words), expect) {
-        (true, Expect::Token | Expect::MasterCheck) => Some(KEY),
-        (true, Expect::Ticket) => Some(LINE_KEY),
-        (true, _) => Some(CHANNELS),
-        (false, _) => command_rule(expect),
-    }
-}
-
-fn command_rule(expect: Expect) -> Option<&'static str> {
+/// The ACL rule for a command.
+pub(super) fn of_command(expect: Expect) -> Option<&'static str> {
     match expect {
         Expect::Login => Some(DATABASE),
         Expect::Publish | Expect::Pong | Expect::Receivers(_) => Some(PUBLISH),

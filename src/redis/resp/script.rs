@@ -1,26 +1,9 @@
-//! Runs Lua scripts, and describes their errors.
-
-use redis::ServerError;
+//! Runs Lua scripts.
 
 use super::answer::{Asked, Expect};
 use super::commands::{Commands, words};
 use super::writer::{self, Word};
-use super::{refusal, rule};
-use crate::base::error::{Error, Status};
 use crate::base::lua::Script;
-
-/// The errors of a server that refuses only for now. Redis 6 has them in the middle of its message.
-const PASSING: [&str; 9] = [
-    "OOM",
-    "NOREPLICAS",
-    "MISCONF",
-    "READONLY",
-    "LOADING",
-    "BUSY",
-    "MASTERDOWN",
-    "CLUSTERDOWN",
-    "TRYAGAIN",
-];
 
 impl Commands {
     /// Runs a script by its text. Unlike a hash, the text never has to be sent again, so the script runs before all later
@@ -78,47 +61,4 @@ impl Commands {
     fn start_of(&self, index: usize) -> usize {
         self.asked[..index].last().map_or(0, |before| before.end)
     }
-}
-
-/// Whether this reply to `EVALSHA` refuses the command itself. Not all servers name the command.
-pub(crate) fn forbids_hashes(error: &ServerError) -> bool {
-    let words = refusal::details(error);
-    refusal::says(&words.to_ascii_lowercase(), "evalsha")
-        || refusal::is_unknown(words)
-        || error.code() == "NOPERM" && !rule::is_about_names(words)
-}
-
-/// Whether `min-replicas-to-write` has stopped a script.
-pub(crate) fn lacks_replicas(error: &ServerError) -> bool {
-    refusal::says(&refusal::shown(error), "NOREPLICAS")
-}
-
-/// Describes the error of a script with named errors. `what` is its purpose, and `keys` are the ACL patterns for its keys.
-pub(crate) fn failure(what: &str, error: &ServerError, keys: &str, in_cluster: bool) -> Error {
-    let shown = refusal::shown(error);
-    let (reply, command) = refusal::split_command(&shown);
-    let is_denied = ["NOPERM", "user executing the script", "ACL failure"];
-    if !is_denied.iter().any(|words| reply.contains(words)) {
-        let is_passing =
-            PASSING.iter().any(|code| reply.contains(code)) || reply.contains("cluster is down");
-        let (status, place) = match command {
-            // The slot is being moved. The next attempt asks the cluster anew.
-            _ if in_cluster && reply.contains("non local key") => {
-                (Status::Disconnected, String::new())
-            }
-            "" => (refusal::status_of(error.code(), refusal::details(error)), String::new()),
-            _ if is_passing => (Status::Server, String::new()),
-            _ => (Status::Unsupported, format!(" (at {} in a script)", command.to_uppercase())),
-        };
-        return Error::new(status, format!("the server refuses {what}: {reply}{place}"));
-    }
-    let missing = match command {
-        _ if rule::is_about_names(reply) => keys.to_owned(),
-        "" => rule::SCRIPT.to_owned(),
-        command => format!("+{command}"),
-    };
-    Error::new(
-        Status::Denied,
-        format!("the server refuses {what}: {reply} (missing rule: {missing})"),
-    )
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use redis::{ServerError, Value};
+use redis::Value;
 
 use super::fixed_server::{FixedServer, has_replicas, was_replica};
 use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
@@ -20,8 +20,8 @@ use crate::redis::reservations::{ANCHOR, AgeSource, MasterTerm, Replication, Unu
 use crate::redis::resp::reply::members_of;
 use crate::redis::resp::writer::Word;
 use crate::redis::resp::{
-    Answer, ClaimArguments, ClaimPart, Commands, Expect, claim_outcome, field, refusal, rule,
-    script, term_and_age, text_of,
+    Answer, ClaimArguments, ClaimPart, Commands, Expect, Reason, Refusal, claim_outcome, failure,
+    field, rule, term_and_age, text_of,
 };
 
 /// How often a connection with claims asks for `cluster-node-timeout`, at most.
@@ -183,15 +183,15 @@ impl Claims {
         now: Instant,
     ) -> Result<Answer> {
         let info = || text_of(reply).unwrap_or_default();
-        match (part, reply) {
-            (ClaimPart::Sentinels, Value::ServerError(error)) if !refusal::is_forbidden(error) => {}
+        match (part, Refusal::of(reply)) {
+            (ClaimPart::Sentinels, Some(refusal)) if !refusal.reason.is_final() => {}
             (ClaimPart::Sentinels, _) => self.sentinels = Some(members_of(reply).unwrap_or(0)),
-            (ClaimPart::Script { .. }, Value::ServerError(error)) => {
+            (ClaimPart::Script { .. }, Some(refusal)) => {
                 self.sentinels = None;
-                if script::lacks_replicas(error) {
+                if refusal.reason == Reason::TooFewReplicas {
                     self.lacks_replicas_since.get_or_insert(now);
                 }
-                return Ok(Answer::Claimed(id, Ok(self.refused(error)?)));
+                return Ok(Answer::Claimed(id, Ok(self.refused(&refusal)?)));
             }
             (ClaimPart::Script { is_extended }, _) => {
                 let strange = || {
@@ -265,16 +265,16 @@ impl Claims {
         self.term.conclude(replication, now).map_err(|why| describe(why, reply))
     }
 
-    fn refused(&mut self, error: &ServerError) -> Result<Verdict> {
-        if matches!(error.code(), "CROSSSLOT" | "TRYAGAIN")
-            && !refusal::details(error).contains(" @")
+    fn refused(&mut self, refusal: &Refusal) -> Result<Verdict> {
+        // An error that names no command of the script is about the keys that the script declares.
+        if matches!(refusal.reason, Reason::CrossSlot | Reason::TryAgain)
+            && matches!(refusal.split_command(), (_, None))
         {
             self.declares_all = false;
             return Ok(Verdict::Void);
         }
         let in_cluster = matches!(self.term.source(), AgeSource::Node(_));
-        let keys = rule::in_topology(rule::HOLD_KEYS, in_cluster);
-        Err(script::failure("the reservation", error, keys, in_cluster))
+        Err(failure::of_script(refusal, "the reservation", rule::HOLD_KEYS, in_cluster))
     }
 }
 
@@ -298,13 +298,11 @@ fn describe(why: Unusable, info: &Value) -> Error {
 }
 
 fn without_replication_id(info: &Value) -> Error {
-    let (status, why) = match info {
-        Value::ServerError(error) => {
-            let status = refusal::status_of(error.code(), refusal::details(error));
-            let rule = if status == Status::Denied { " (missing rule: +info)" } else { "" };
-            (status, format!("{}{rule}", refusal::shown(error)))
+    let (status, why) = match Refusal::of(info) {
+        Some(refusal) => {
+            (refusal.reason.status(), format!("{refusal}{}", refusal.missing_rule("+info")))
         }
-        _ => (Status::Unsupported, "INFO has neither master_replid nor run_id".to_owned()),
+        None => (Status::Unsupported, "INFO has neither master_replid nor run_id".to_owned()),
     };
     Error::new(
         status,

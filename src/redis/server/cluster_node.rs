@@ -11,7 +11,7 @@ use redis::Value;
 
 use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::FirstTime;
-use crate::redis::resp::{NodeQuestions, refusal, rule, text_of};
+use crate::redis::resp::{NodeQuestions, Reason, Refusal, rule, text_of};
 
 /// The node that all clients use, by the URL parameter `cluster_node`.
 #[derive(Debug)]
@@ -147,25 +147,24 @@ impl NodeCheck {
 
     /// Handles the reply to `Commands::touch_key`. Fails if it shows, or leaves open, that the cluster has other masters.
     pub(super) fn read_touch(&self, reply: &Value, only_observes: bool) -> Result<()> {
-        let (Self::Suspected { url, id, is_alone }, Value::ServerError(error)) = (self, reply)
+        let (Self::Suspected { url, id, is_alone }, Some(refusal)) = (self, Refusal::of(reply))
         else {
             return Ok(());
         };
-        match error.code() {
-            "MOVED" | "ASK" => Err(wrong_url("with several masters", url, id.as_deref())),
-            code if *is_alone || refusal::is_the_masters(code) => Ok(()),
+        match refusal.reason {
+            Reason::Moved | Reason::Ask => {
+                Err(wrong_url("with several masters", url, id.as_deref()))
+            }
+            reason if *is_alone || reason.is_the_masters() => Ok(()),
             // The documented ACL user for observers may neither send `CLUSTER INFO` nor touch a key. Let it pass: an observer
             // cannot become a second holder.
-            "NOPERM" if only_observes => Ok(()),
-            "NOPERM" => {
+            Reason::Forbidden(_) if only_observes => Ok(()),
+            Reason::Forbidden(_) => {
                 let which =
                     format!("that may have several masters (missing rule: {})", rule::STATE);
                 Err(wrong_url(&which, url, id.as_deref()))
             }
-            _ => Err(Error::new(
-                Status::Server,
-                format!("the server says: {}", refusal::shown(error)),
-            )),
+            _ => Err(Error::new(Status::Server, format!("the server says: {refusal}"))),
         }
     }
 }
@@ -194,13 +193,13 @@ fn other_node(id: &str) -> Error {
 }
 
 fn no_id(reply: &Value) -> Error {
-    let (status, why) = match reply {
-        Value::ServerError(error) => match error.code() {
-            "NOPERM" => (Status::Denied, format!("missing rule: {}", rule::NODE_ID)),
-            "ERR" => (Status::Unsupported, refusal::shown(error)),
-            _ => (Status::Server, refusal::shown(error)),
+    let (status, why) = match Refusal::of(reply) {
+        Some(refusal) => match refusal.reason {
+            Reason::Forbidden(_) => (Status::Denied, format!("missing rule: {}", rule::NODE_ID)),
+            _ if refusal.is_generic() => (Status::Unsupported, refusal.to_string()),
+            _ => (Status::Server, refusal.to_string()),
         },
-        _ => (Status::Unsupported, "a reply without an id".to_owned()),
+        None => (Status::Unsupported, "a reply without an id".to_owned()),
     };
     Error::new(status, format!("the URL parameter cluster_node cannot be verified ({why})"))
 }

@@ -1,9 +1,9 @@
 //! Removes entries that another process has left on the server.
 
 use super::blocking::BlockingConnection;
-use crate::base::error::{Error, Result};
+use crate::base::error::Result;
 use crate::protocol::{Names, StoredEntry};
-use crate::redis::resp::{Commands, Expect, Reply, refusal};
+use crate::redis::resp::{Commands, Expect, Reply};
 
 impl BlockingConnection<'_> {
     /// Removes entries, each from the lock with these names.
@@ -16,10 +16,9 @@ impl BlockingConnection<'_> {
             }
         }
         self.send(commands);
-        entries.iter().try_for_each(|_| {
-            let Reply::Refused { code, words } = self.answer()? else { return Ok(()) };
-            let text = format!("the server says: {}", refusal::join(&code, &words));
-            Err(Error::new(refusal::status_of(&code, &words), text))
+        entries.iter().try_for_each(|_| match self.answer()? {
+            Reply::Refused(refusal) => Err(refusal.error("")),
+            _ => Ok(()),
         })
     }
 }

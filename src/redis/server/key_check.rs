@@ -2,12 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use redis::Value;
-
 use crate::base::error::Error;
 use crate::protocol::hold::KeyCheck;
 use crate::protocol::{Mode, Names};
-use crate::redis::resp::{Answer, Commands, Expect, KeyCheckPart, refusal, rule};
+use crate::redis::resp::{Answer, Commands, Expect, KeyCheckPart, Lacks, Reason, Refusal};
 
 /// How long a connection does not check keys after the server has forbidden the command.
 const BLIND_FOR: Duration = Duration::from_secs(60);
@@ -38,7 +36,7 @@ impl KeyCheckSupport {
     pub(super) fn read(
         &mut self,
         expect: Expect,
-        reply: &Value,
+        refusal: Option<&Refusal>,
         answer: Answer,
         now: Instant,
     ) -> Answer {
@@ -46,15 +44,15 @@ impl KeyCheckSupport {
             (Expect::KeysChecked(part), Answer::KeysChecked(check)) => (part, check),
             (_, answer) => return answer,
         };
-        if let (Value::ServerError(error), Ok(KeyCheck::Forbidden)) = (reply, &check) {
-            if error.code() == "CROSSSLOT" {
+        if let (Some(refusal), Ok(KeyCheck::Forbidden)) = (refusal, &check) {
+            if refusal.reason == Reason::CrossSlot {
                 self.is_split = true;
                 return Answer::KeysChecked(Ok(KeyCheck::Void));
             }
-            let answer = refusal::shown(error);
+            let answer = refusal.to_string();
             log::debug!(answer = answer.as_str(); "this client cannot see reservations");
             // Other locks of the connection may have other rights.
-            if !rule::is_about_names(&answer) && error.code() != "MOVED" {
+            if !matches!(refusal.reason, Reason::Forbidden(Lacks::Name) | Reason::Moved) {
                 self.blind_until = Some(now + BLIND_FOR);
             }
         }

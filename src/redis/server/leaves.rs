@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use redis::{ServerError, Value};
+use redis::Value;
 
-use crate::redis::resp::{Commands, Expect, text_of, writer};
+use crate::redis::resp::{Commands, Expect, Reason, Refusal, text_of, writer};
 
 #[derive(Default)]
 pub(super) struct Leaves {
@@ -20,7 +20,7 @@ enum LeaveProgress {
     #[default]
     Unanswered,
     Left,
-    Refused(ServerError),
+    Refused(Refusal),
 }
 
 /// What a reply means for a leave on a shared connection.
@@ -31,7 +31,7 @@ pub(super) enum LeaveReply {
     Incomplete,
     Refused {
         channels: Vec<String>,
-        error: ServerError,
+        refusal: Refusal,
     },
 }
 
@@ -69,24 +69,24 @@ impl Leaves {
     }
 
     /// Reads a reply to the oldest leave. Any server refuses a leave during a long script, and some do while they move its slot.
-    pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> LeaveReply {
-        let error = match (&self.oldest, reply) {
-            (LeaveProgress::Refused(error), _) => error.clone(),
-            (LeaveProgress::Unanswered, Value::ServerError(error))
-                if matches!(error.code(), "BUSY" | "ASK" | "TRYAGAIN") =>
+    pub(super) fn read(&mut self, expect: Expect, refusal: Option<&Refusal>) -> LeaveReply {
+        let refusal = match (&self.oldest, refusal) {
+            (LeaveProgress::Refused(refusal), _) => refusal.clone(),
+            (LeaveProgress::Unanswered, Some(refusal))
+                if matches!(refusal.reason, Reason::Busy | Reason::Ask | Reason::TryAgain) =>
             {
                 if let Expect::AfterLeave { .. } = expect {
-                    self.oldest = LeaveProgress::Refused(error.clone());
+                    self.oldest = LeaveProgress::Refused(refusal.clone());
                     return LeaveReply::Incomplete;
                 }
-                error.clone()
+                refusal.clone()
             }
             _ => return LeaveReply::Other,
         };
         match self.sent.front().map(|command| redis::parse_redis_value(command)) {
             Some(Ok(Value::Array(words))) => LeaveReply::Refused {
                 channels: words.iter().skip(1).filter_map(text_of).collect(),
-                error,
+                refusal,
             },
             _ => LeaveReply::Other,
         }

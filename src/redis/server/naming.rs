@@ -1,10 +1,8 @@
 //! A server may refuse `CLIENT SETNAME`. Exclusion needs no name, but other clients find a connection only by it.
 
-use redis::{ServerError, Value};
-
 use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
-use crate::redis::resp::{Expect, refusal, rule};
+use crate::redis::resp::{Expect, Reason, Refusal, rule};
 
 /// Whether the server has accepted the name that each member gives its connection.
 #[derive(Default)]
@@ -21,18 +19,17 @@ pub(super) enum Naming {
 }
 
 impl Naming {
-    /// Reads any reply. Fails if the connection must not hold a lock.
-    pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> Result<()> {
-        let error = if let Value::ServerError(error) = reply { Some(error) } else { None };
-        match (expect, error, &*self) {
+    /// Notes any reply, with its refusal if it is one. Fails if the connection must not hold a lock.
+    pub(super) fn read(&mut self, expect: Expect, refusal: Option<&Refusal>) -> Result<()> {
+        match (expect, refusal, &*self) {
             (Expect::Named, None, _) => *self = Self::Named,
-            (Expect::Named, Some(error), _) => return self.refused(error),
-            (Expect::BestEffort, Some(error), Self::Named) if error.code() == "NOPERM" => {
+            (Expect::Named, Some(refusal), _) => return self.refused(refusal),
+            (Expect::BestEffort, Some(refusal), Self::Named) if is_forbidden(refusal) => {
                 *self = Self::Kept
             }
             // A user that may neither set a name nor check keys has the documented rules for observers, and must not lock.
-            (Expect::KeysChecked(_), Some(error), Self::Refused(why))
-                if error.code() == "NOPERM" =>
+            (Expect::KeysChecked(_), Some(refusal), Self::Refused(why))
+                if is_forbidden(refusal) =>
             {
                 let text = format!("the server says: {why} (missing rule: {})", rule::NAME);
                 return Err(Error::new(Status::Denied, text));
@@ -43,21 +40,26 @@ impl Naming {
         Ok(())
     }
 
-    fn refused(&mut self, error: &ServerError) -> Result<()> {
-        let why = refusal::shown(error);
-        match (&*self, error.code()) {
+    fn refused(&mut self, refusal: &Refusal) -> Result<()> {
+        match self {
             // The connection may still have an earlier member's name. Waiters would take that member for silent, and so reap the
             // new holder.
-            (Self::Named | Self::Kept, _) => {
-                let text = format!("the server does not rename the connection: {why}");
+            Self::Named | Self::Kept => {
+                let text = format!("the server does not rename the connection: {refusal}");
                 return Err(Error::new(Status::Disconnected, text));
             }
-            (_, "NOPERM" | "ERR") => *self = Self::Refused(why),
+            _ if is_forbidden(refusal) || refusal.is_generic() => {
+                *self = Self::Refused(refusal.to_string())
+            }
             // Other errors, such as `BUSY`, need no handling here: the server refuses the join too.
             _ => {}
         }
         Ok(())
     }
+}
+
+fn is_forbidden(refusal: &Refusal) -> bool {
+    matches!(refusal.reason, Reason::Forbidden(_))
 }
 
 fn warn(answer: &str) {

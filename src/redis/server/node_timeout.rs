@@ -7,7 +7,7 @@ use redis::Value;
 
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
-use crate::redis::resp::{Reply, refusal};
+use crate::redis::resp::{Refusal, Reply};
 
 /// The latest `cluster-node-timeout` that a node has reported to the client.
 #[derive(Debug, Default)]
@@ -40,9 +40,9 @@ impl NodeTimeout {
     }
 
     pub(super) fn read(&self, reply: &Value) {
-        *lock(&self.0) = match (reply, Self::in_answer(Reply::of(reply))) {
+        *lock(&self.0) = match (Refusal::of(reply), Self::in_answer(Reply::of(reply))) {
             (_, Some(span)) => Reported::Value(span),
-            (Value::ServerError(error), _) if !refusal::is_forbidden(error) => return,
+            (Some(refusal), _) if !refusal.reason.is_final() => return,
             _ => Reported::Refused,
         };
     }

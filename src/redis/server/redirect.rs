@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use redis::ServerError;
-
 use super::route_observer::RouteObserver;
 use crate::base::error::{Error, Status};
-use crate::redis::resp::refusal;
+use crate::redis::resp::{Reason, Refusal};
 use crate::redis::transport::Location;
 
 /// A cluster node at the other end of a connection.
@@ -18,17 +16,14 @@ pub(super) struct Node {
 
 impl Node {
     /// Describes a node's refusal to serve a slot. `None` for all other errors.
-    pub(super) fn slot_error(&self, error: &ServerError) -> Option<Error> {
-        let (name, words) = (&self.name, refusal::details(error));
-        let text = match error.code() {
-            "MOVED" => self.moved(words),
-            "CLUSTERDOWN" => {
-                let words = refusal::clean(words);
+    pub(super) fn slot_error(&self, refusal: &Refusal) -> Option<Error> {
+        let (name, words) = (&self.name, refusal.words());
+        let text = match refusal.reason {
+            Reason::Moved => self.moved(&words),
+            Reason::ClusterDown | Reason::SlotUnserved => {
                 format!("{name} reports that the cluster is down, or a part of it: {words}")
             }
-            "READONLY" | "MASTERDOWN" => {
-                format!("{name} is a replica: {}", refusal::shown(error))
-            }
+            Reason::ReadOnly | Reason::MasterDown => format!("{name} is a replica: {refusal}"),
             _ => return None,
         };
         Some(Error::new(Status::Disconnected, text))
@@ -59,10 +54,4 @@ impl Node {
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         Some((slot.parse().ok()?, Location::Tcp(host, port.parse().ok()?)))
     }
-}
-
-/// Whether a refusal is only about this slot, and not about the whole node.
-pub(super) fn is_about_slot(error: &ServerError) -> bool {
-    let is_unserved = || refusal::details(error).contains("not served");
-    error.code() == "MOVED" || error.code() == "CLUSTERDOWN" && is_unserved()
 }

@@ -18,7 +18,7 @@ use super::echo::EchoTest;
 use super::framed::Framed;
 use super::leaves::{self, Leaves};
 use super::naming::Naming;
-use super::redirect::{self, Node};
+use super::redirect::Node;
 use super::resp2::CommandSocket;
 use super::role::RoleWatch;
 use super::script_cache::{ScriptCache, SentHash};
@@ -30,10 +30,10 @@ use super::warnings;
 use crate::base::error::Status;
 use crate::protocol::{Confirmation, Names, SharedConnectionId, Time};
 use crate::redis::resp::hello::{self, Product};
-use crate::redis::resp::reply::{self, Refusal, Setting};
+use crate::redis::resp::reply::{self, BadReply, Setting};
 use crate::redis::resp::{
     Answer, ClaimPart, Commands, Expect, ExpectedOutcome, Frame, Login, Match, Members, Owner,
-    Purpose, RefusedLeave, RoleQuestion, Side,
+    Purpose, Reason, Refusal, RefusedLeave, RoleQuestion, Side,
 };
 use crate::redis::transport::Transport;
 
@@ -467,7 +467,9 @@ impl<T: Transport> RespStream<T> {
             self.version.learn_garbling();
             return Err(ConnectionError::GarbledEcho);
         }
-        if expect == Expect::LoginAgain && reply::is_to_hello(&value) {
+        let refusal = Refusal::of(&value);
+        let refusal = refusal.as_ref();
+        if expect == Expect::LoginAgain && reply::is_to_hello(&value, refusal) {
             warnings::warn_of_refused_login(Status::Auth);
             self.refused(expect, now);
             return self.reply(value, now);
@@ -476,17 +478,18 @@ impl<T: Transport> RespStream<T> {
             && let Some(Batch { label, .. }) = self.asked.front_mut()
         {
             // Only a refused note removal or `BUSY` counts as dropped. Any other refusal of a pong ends the membership.
-            let is_dropped = matches!(&value, Value::ServerError(error) if expect != Expect::Pong || error.code() == "BUSY");
+            let is_dropped = refusal
+                .is_some_and(|refusal| expect != Expect::Pong || refusal.reason == Reason::Busy);
             self.confirmation.pong_ended(label.next_pong, is_dropped, self.timeline.time(now));
             label.next_pong += 1;
         }
         if expect.is_leave()
             && self.is_shared()
-            && let Some(frame) = self.refused_leave(expect, &value, now)
+            && let Some(frame) = self.refused_leave(expect, refusal, now)
         {
             return Ok(frame);
         }
-        if let (Some(node), Value::ServerError(error)) = (&self.node, &value)
+        if let (Some(node), Some(refusal)) = (&self.node, refusal)
             && !matches!(
                 expect,
                 Expect::PongElsewhere
@@ -494,9 +497,9 @@ impl<T: Transport> RespStream<T> {
                     | Expect::Counts
                     | Expect::Claimed { part: ClaimPart::Anchor, .. }
             )
-            && let Some(why) = node.slot_error(error)
+            && let Some(why) = node.slot_error(refusal)
         {
-            let slot_alone = redirect::is_about_slot(error);
+            let slot_alone = matches!(refusal.reason, Reason::Moved | Reason::SlotUnserved);
             // The node has refused a leave, and may still have the subscriptions. Only closing the connection ends them.
             let stays = matches!(expect, Expect::AfterLeave { .. }) && !slot_alone;
             if !self.is_shared() || stays {
@@ -506,24 +509,29 @@ impl<T: Transport> RespStream<T> {
             return Ok(Frame::SlotRefused { owner, slot_alone, why });
         }
         self.expected.pop_front();
-        if let Some(answer) = self.refused_hash(expect, &value, now) {
+        if let Some(answer) = self.refused_hash(expect, refusal, now) {
             return Ok(Frame::Answer(answer));
         }
         let by_push =
             matches!(expect, Expect::Subscribed(_) | Expect::Dropped(_) | Expect::Left(_));
-        if by_push && !matches!(value, Value::ServerError(_)) {
+        if by_push && refusal.is_none() {
             return Err(ConnectionError::Garbage(false));
         }
-        self.answered(expect, &value, now)
+        self.answered(expect, &value, refusal, now)
     }
 
     /// If the server has refused a script's hash, queues the script again with its text. Returns `None` for any other reply. The
     /// script is repeated even if its sender has gone, because other waiters depend on it.
-    fn refused_hash(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Answer> {
+    fn refused_hash(
+        &mut self,
+        expect: Expect,
+        refusal: Option<&Refusal>,
+        now: Instant,
+    ) -> Option<Answer> {
         let batch = self.asked.front_mut()?;
         let sent =
             batch.hashes.remove(batch.hashes.iter().position(|sent| sent.left == batch.left)?);
-        if !self.scripts.needs_text(&sent, value) {
+        if !self.scripts.needs_text(&sent, refusal?) {
             return None;
         }
         self.note_answer(now);
@@ -539,21 +547,26 @@ impl<T: Transport> RespStream<T> {
     }
 
     /// Returns the frame for a leave that the server refuses for now, and that has to be repeated. `None` for any other reply.
-    fn refused_leave(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Frame> {
+    fn refused_leave(
+        &mut self,
+        expect: Expect,
+        refusal: Option<&Refusal>,
+        now: Instant,
+    ) -> Option<Frame> {
         let owner = self.asked.front()?.label.owner.clone()?;
-        match self.leaves.read(expect, value) {
+        match self.leaves.read(expect, refusal) {
             leaves::LeaveReply::Other => None,
             leaves::LeaveReply::Incomplete => {
                 self.answered_to = None;
                 Some(Frame::Answer(Answer::Nothing))
             }
-            leaves::LeaveReply::Refused { channels, error } => {
+            leaves::LeaveReply::Refused { channels, refusal } => {
                 self.expected.pop_front();
                 self.leaves.note_answered(expect);
                 self.note_answer(now);
                 let is_awaited =
                     matches!(expect, Expect::Left(_) | Expect::AfterLeave { confirm: true });
-                let why = reply::failure(expect, Status::Server, &error, self.node.is_some());
+                let why = refusal.error("");
                 Some(Frame::LeaveRefused(Box::new(RefusedLeave {
                     owner,
                     channels,
@@ -616,55 +629,59 @@ impl<T: Transport> RespStream<T> {
             return Ok(None);
         }
         let expect = self.expected.pop_front().unwrap_or(Expect::BestEffort);
-        self.answered(expect, &Value::Nil, now).map(Some)
+        self.answered(expect, &Value::Nil, None, now).map(Some)
     }
 
     fn answered(
         &mut self,
         expect: Expect,
         value: &Value,
+        refusal: Option<&Refusal>,
         now: Instant,
     ) -> Result<Frame, ConnectionError> {
         self.note_answer(now);
         self.leaves.note_answered(expect);
-        if expect == Expect::Hello && reply::knows_resp2_only(value) && self.version.learn_resp2() {
+        if expect == Expect::Hello
+            && refusal.is_some_and(Refusal::shows_resp2_only)
+            && self.version.learn_resp2()
+        {
             log::info!(
                 "the server speaks RESP2 only: the client opens two connections instead of one"
             );
         }
         self.check_server(expect, value)?;
-        self.naming.read(expect, value).map_err(ConnectionError::Refused)?;
+        self.naming.read(expect, refusal).map_err(ConnectionError::Refused)?;
         self.role.note_answer(expect, now);
-        if let Value::ServerError(error) = value {
-            warnings::warn_of_refusal(expect, error, self.node.is_some());
+        if let Some(refusal) = refusal {
+            warnings::warn_of_refusal(expect, refusal, self.node.is_some());
         }
         let login = self.pending.as_ref().map(|pending| &pending.login);
         let setting = Setting { login, in_cluster: self.node.is_some(), product: self.product };
         let answer = match self.reservations.read(expect, value, now) {
-            Some(answer) => answer.map_err(Refusal::Error),
-            None => reply::read(expect, value, &mut self.receivers, &setting),
+            Some(answer) => answer.map_err(BadReply::Refused),
+            None => reply::read(expect, value, refusal, &mut self.receivers, &setting),
         };
         if !expect.is_of_login() {
             self.pending = None;
         }
         match answer
-            .map(|answer| self.reservations.key_check_support.read(expect, value, answer, now))
+            .map(|answer| self.reservations.key_check_support.read(expect, refusal, answer, now))
         {
             Ok(Answer::Counts(numbers)) => {
                 let answers = self.counting.divide(&numbers, self.product);
                 answers.map(Frame::Counted).ok_or(ConnectionError::Garbage(false))
             }
             Ok(answer) => Ok(Frame::Answer(answer)),
-            Err(Refusal::Error(why)) if expect == Expect::Counts && self.is_shared() => {
+            Err(BadReply::Refused(why)) if expect == Expect::Counts && self.is_shared() => {
                 Ok(Frame::NotCounted(self.counting.refused(), why))
             }
-            Err(Refusal::Error(why)) => match (&self.answered_to, purpose_of(expect, value)) {
+            Err(BadReply::Refused(why)) => match (&self.answered_to, purpose_of(expect, refusal)) {
                 (Some(owner), Some(purpose)) if self.is_shared() => {
                     Ok(Frame::Refused { owner: owner.clone(), purpose, why })
                 }
                 _ => Err(ConnectionError::Refused(why)),
             },
-            Err(Refusal::Nonsense) => Err(ConnectionError::Garbage(self.pending.is_some())),
+            Err(BadReply::Nonsense) => Err(ConnectionError::Garbage(self.pending.is_some())),
         }
     }
 
@@ -752,13 +769,13 @@ impl<T: Transport> RespStream<T> {
 
 /// What a refused command was for. `None` if the connection has to end: the server cannot hold locks now, or a subscription
 /// would remain for good.
-fn purpose_of(expect: Expect, refusal: &Value) -> Option<Purpose> {
-    match (expect, refusal) {
-        (_, Value::ServerError(error)) if error.code() == "READONLY" => None,
+fn purpose_of(expect: Expect, refusal: Option<&Refusal>) -> Option<Purpose> {
+    match (expect, refusal.map(|refusal| refusal.reason)) {
+        (_, Some(Reason::ReadOnly)) => None,
         (Expect::Token | Expect::TimedToken, _) => Some(Purpose::Token),
         (Expect::Members(Members::Now) | Expect::Writers(Members::Now), _) => Some(Purpose::Count),
         _ if expect == Expect::Alive || expect.is_leave() => None,
-        (_, Value::ServerError(_)) => Some(Purpose::Membership),
+        (_, Some(_)) => Some(Purpose::Membership),
         _ => None,
     }
 }

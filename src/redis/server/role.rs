@@ -18,7 +18,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
 use crate::protocol::Names;
 use crate::redis::resp::{
-    Commands, Expect, NodeQuestions, RoleQuestion, hello, refusal, reply, rule, text_of, writer,
+    Commands, Expect, NodeQuestions, Reason, Refusal, RoleQuestion, hello, refusal, reply, rule,
+    text_of, writer,
 };
 
 /// The role is not asked for again within this time. A reply takes about as long to cross a network, so a new one would not be
@@ -199,22 +200,14 @@ impl RoleWatch {
             return;
         }
         self.may_refuse = true;
-        let answer = match reply {
+        let answer = match Refusal::of(reply) {
             // The first `HELLO` is the login, which fails with an error of its own. Do not log the reply: it may repeat the
             // password.
-            Value::ServerError(_)
-                if question == RoleQuestion::Hello3 && self.question.is_none() =>
-            {
-                return;
-            }
-            Value::ServerError(error) => {
-                match refusal::status_of(error.code(), refusal::details(error)) {
-                    Status::Denied | Status::Unsupported => refusal::shown(error),
-                    // Other errors, such as `BUSY`, need no warning: the server refuses the commands after the question too.
-                    _ => return,
-                }
-            }
-            _ => "a reply without a role".to_owned(),
+            Some(_) if question == RoleQuestion::Hello3 && self.question.is_none() => return,
+            Some(refusal) if refusal.reason.is_final() => refusal.to_string(),
+            // Other errors, such as `BUSY`, need no warning: the server refuses the commands after the question too.
+            Some(_) => return,
+            None => "a reply without a role".to_owned(),
         };
         warn_once!(
             target: "portalock::setup", answer = answer.as_str();
@@ -226,7 +219,7 @@ impl RoleWatch {
 }
 
 fn is_read_only(reply: &Value) -> bool {
-    matches!(reply, Value::ServerError(error) if error.code() == "READONLY")
+    Refusal::of(reply).is_some_and(|refusal| refusal.reason == Reason::ReadOnly)
 }
 
 /// The error for a server that is no master. Its status allows a retry: there will be another master, or the sentinels or the

@@ -1,9 +1,7 @@
 //! Decides whether a script travels by its hash or by its text.
 
-use redis::Value;
-
 use crate::base::lua::Script;
-use crate::redis::resp::{Commands, Expect, script};
+use crate::redis::resp::{Commands, Expect, Reason, Refusal};
 
 /// What a connection knows of its server's script cache.
 #[derive(Default)]
@@ -52,14 +50,13 @@ impl ScriptCache {
         }
     }
 
-    /// Learns from the reply. Returns whether the script has not run because the server needs its text.
-    pub(super) fn needs_text(&mut self, sent: &SentHash, reply: &Value) -> bool {
-        let Value::ServerError(error) = reply else { return false };
-        if error.code() == "NOSCRIPT" {
+    /// Learns from the refusal of an `EVALSHA`. Returns whether the script has not run because the server needs its text.
+    pub(super) fn needs_text(&mut self, sent: &SentHash, refusal: &Refusal) -> bool {
+        if refusal.reason == Reason::UnknownScript {
             self.loaded.retain(|hash| *hash != sent.script.hash());
             return true;
         }
-        let is_forbidden = script::forbids_hashes(error);
+        let is_forbidden = refusal.forbids_hashes();
         self.is_forbidden |= is_forbidden;
         is_forbidden
     }

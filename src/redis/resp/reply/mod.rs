@@ -2,22 +2,23 @@
 
 mod counts;
 
-use redis::{ServerErrorKind, Value};
+use redis::Value;
 
 pub(crate) use self::counts::COUNT_LIMIT;
 use super::answer::{Answer, Expect, KeyCheckPart, Members, Reply, text_of};
 use super::hello::Product;
 use super::login::Login;
-use super::{listing, refusal, rule, script};
-use crate::base::error::{Cause, Error, Status};
+use super::refusal::{NamedCommand, Reason, Refusal};
+use super::{failure, listing, rule};
+use crate::base::error::{Error, Status};
 use crate::protocol::hold::KeyCheck;
 use crate::protocol::{Called, Count, Front, Ticket};
 
 /// Why a reply cannot be used.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum BadReply {
     /// The server refused a command that has to succeed.
-    Error(Error),
+    Refused(Error),
     /// The reply does not fit the command.
     Nonsense,
 }
@@ -36,20 +37,21 @@ pub(crate) struct Setting<'a> {
 pub(crate) fn read(
     expect: Expect,
     value: &Value,
+    refusal: Option<&Refusal>,
     receivers: &mut u64,
     setting: &Setting<'_>,
-) -> Result<Answer, Refusal> {
-    if let Value::ServerError(error) = value {
-        return read_error(expect, error, setting);
+) -> Result<Answer, BadReply> {
+    if let Some(refusal) = refusal {
+        return read_error(expect, refusal, setting);
     }
-    let members = || members_of(value).ok_or(Refusal::Nonsense);
+    let members = || members_of(value).ok_or(BadReply::Nonsense);
     // If the count is impossible, use the receivers of the `PUBLISH` before it, although they include pattern subscribers.
     let beside = || members().map(|members| counts::exact(members).unwrap_or(*receivers));
     let known = |count: Option<u64>| count.map_or(Count::Unknown, Count::Exact);
     Ok(match expect {
         Expect::Members(Members::AtJoin) => {
-            let counts = counts(value).ok_or(Refusal::Nonsense)?;
-            let [members, readers, line] = counts[..] else { return Err(Refusal::Nonsense) };
+            let counts = counts(value).ok_or(BadReply::Nonsense)?;
+            let [members, readers, line] = counts[..] else { return Err(BadReply::Nonsense) };
             let writers = counts::estimate_writers(members, readers);
             Answer::Joined { members, writers, line: counts::estimate(line) }
         }
@@ -60,7 +62,7 @@ pub(crate) fn read(
             Answer::Ticket(number.map(Ticket))
         }
         Expect::Called => Answer::Called(front(value)),
-        Expect::Counts => Answer::Counts(counts(value).ok_or(Refusal::Nonsense)?),
+        Expect::Counts => Answer::Counts(counts(value).ok_or(BadReply::Nonsense)?),
         Expect::Turn => Answer::Turn(members()?),
         Expect::InLine(number) => Answer::InLine(number, beside()?),
         Expect::Members(Members::Now) => Answer::Counted(members()?),
@@ -84,8 +86,8 @@ pub(crate) fn read(
             counted_writers(members, readers, setting.product)
         }
         Expect::ExactWriters(number) => {
-            let counts = counts(value).ok_or(Refusal::Nonsense)?;
-            let [members, readers, waiting] = counts[..] else { return Err(Refusal::Nonsense) };
+            let counts = counts(value).ok_or(BadReply::Nonsense)?;
+            let [members, readers, waiting] = counts[..] else { return Err(BadReply::Nonsense) };
             let count = known(counts::without_other_readers(members, readers));
             Answer::PingedWriters {
                 number,
@@ -94,24 +96,24 @@ pub(crate) fn read(
             }
         }
         Expect::Receivers(_) => {
-            *receivers = integer(value).ok_or(Refusal::Nonsense)?;
+            *receivers = integer(value).ok_or(BadReply::Nonsense)?;
             Answer::Nothing
         }
         Expect::Clients | Expect::ClientsById => {
-            Answer::Clients(Ok(text_of(value).ok_or(Refusal::Nonsense)?))
+            Answer::Clients(Ok(text_of(value).ok_or(BadReply::Nonsense)?))
         }
-        Expect::Killed => Answer::Killed(Ok(integer(value).ok_or(Refusal::Nonsense)?)),
+        Expect::Killed => Answer::Killed(Ok(integer(value).ok_or(BadReply::Nonsense)?)),
         Expect::Left(_) | Expect::AfterLeave { confirm: true } => Answer::Left,
         Expect::Token if matches!(value, Value::Int(..1)) => {
-            return Err(no_counter("its next value is below 1"));
+            return Err(BadReply::Refused(failure::of_counter(&"its next value is below 1")));
         }
-        Expect::Token => Answer::Token(integer(value).ok_or(Refusal::Nonsense)?),
+        Expect::Token => Answer::Token(integer(value).ok_or(BadReply::Nonsense)?),
         Expect::TimedToken => Answer::Token(
-            text_of(value).and_then(|text| text.parse().ok()).ok_or(Refusal::Nonsense)?,
+            text_of(value).and_then(|text| text.parse().ok()).ok_or(BadReply::Nonsense)?,
         ),
         Expect::Unreserved(id) => Answer::Unreserved(id, Ok(())),
         Expect::KeysChecked(_) => {
-            let keys = integer(value).ok_or(Refusal::Nonsense)?;
+            let keys = integer(value).ok_or(BadReply::Nonsense)?;
             Answer::KeysChecked(Ok(if keys > 0 { KeyCheck::Taken } else { KeyCheck::Clear }))
         }
         Expect::Entries => Answer::Entries(Ok(listing::entries(value))),
@@ -119,9 +121,9 @@ pub(crate) fn read(
         Expect::Alive => Answer::Alive,
         Expect::Noted => Answer::Noted { is_old: *value == Value::Int(1) },
         Expect::Question | Expect::Offers => Answer::Reply(Reply::of(value)),
-        Expect::Followed => Answer::Followed(followed(value).ok_or(Refusal::Nonsense)?),
+        Expect::Followed => Answer::Followed(followed(value).ok_or(BadReply::Nonsense)?),
         // Redis answers `HELLO` with a map. Other kinds of servers, such as mail servers, may say "+OK".
-        Expect::Hello if !matches!(value, Value::Map(_)) => return Err(Refusal::Nonsense),
+        Expect::Hello if !matches!(value, Value::Map(_)) => return Err(BadReply::Nonsense),
         Expect::Hello
         | Expect::Login
         | Expect::LoginAgain
@@ -148,38 +150,24 @@ pub(crate) fn read(
     })
 }
 
-/// Whether the reply to the handshake shows that the server speaks only RESP2. It may be older than RESP3, or refuse
-/// `HELLO` in general or to this user.
-pub(crate) fn knows_resp2_only(value: &Value) -> bool {
-    let Value::ServerError(error) = value else {
-        return false;
-    };
-    match (error.kind(), error.code()) {
-        (_, "NOPROTO") => true,
-        // Without a login, Valkey 9 does not say that it does not know a command. Servers that know this one name it.
-        (_, "NOAUTH") => !refusal::details(error).contains("HELLO"),
-        (Some(ServerErrorKind::NoPerm), _) => true,
-        _ => refusal::is_unknown(refusal::details(error)),
-    }
-}
-
 /// Whether the reply that came in place of that to `AUTH` is really the reply to the `HELLO` after it. Redis can drop its refusal
 /// of `AUTH`.
-pub(crate) fn is_to_hello(value: &Value) -> bool {
-    let Value::ServerError(error) = value else {
-        return matches!(value, Value::Map(_) | Value::Array(_));
-    };
-    let words = refusal::details(error);
-    refusal::is_unknown(words) && refusal::says(&words.to_ascii_lowercase(), "hello")
+pub(crate) fn is_to_hello(value: &Value, refusal: Option<&Refusal>) -> bool {
+    match refusal {
+        Some(refusal) => {
+            refusal.reason.is_unknown() && refusal.command == Some(NamedCommand::Hello)
+        }
+        None => matches!(value, Value::Map(_) | Value::Array(_)),
+    }
 }
 
 fn read_error(
     expect: Expect,
-    error: &redis::ServerError,
+    refusal: &Refusal,
     setting: &Setting<'_>,
-) -> Result<Answer, Refusal> {
-    let (code, words) = (error.code(), refusal::details(error));
-    let status = refusal::status_of(code, words);
+) -> Result<Answer, BadReply> {
+    use Reason::*;
+    let (reason, in_cluster) = (refusal.reason, setting.in_cluster);
     match expect {
         Expect::BestEffort
         | Expect::EchoTest
@@ -193,159 +181,98 @@ fn read_error(
         | Expect::Sentinels
         | Expect::Touched => Ok(Answer::Nothing),
         // The server refuses only the `PING`: to this user, or because it cannot save its data. That is an answer too.
-        Expect::AfterLeave { confirm } if code == "MISCONF" || refusal::says(words, "'ping'") => {
+        Expect::AfterLeave { confirm }
+            if reason == CannotSave || refusal.command == Some(NamedCommand::Ping) =>
+        {
             Ok(if confirm { Answer::Left } else { Answer::Nothing })
         }
         // Without tickets, all waiters stay on the lock channel.
         Expect::Ticket => Ok(Answer::Ticket(None)),
         // The server refuses for now. A timer calls again.
-        Expect::Called if matches!(code, "BUSY" | "LOADING" | "TRYAGAIN") => {
+        Expect::Called if matches!(reason, Busy | Loading | TryAgain) => {
             Ok(Answer::Called(Some(counts::UNKNOWN_FRONT)))
         }
         Expect::Called => Ok(Answer::Called(None)),
-        Expect::Question | Expect::Offers => {
-            let (code, words) = (code.to_owned(), refusal::clean(words));
-            Ok(Answer::Reply(Reply::Refused { code, words }))
-        }
+        Expect::Question | Expect::Offers => Ok(Answer::Reply(Reply::Refused(refusal.clone()))),
         Expect::Noted => Ok(Answer::Noted { is_old: false }),
         Expect::Period(hold) => Ok(Answer::Period { hold, is_stored: false }),
         Expect::LoginAgain | Expect::NoteRemoved => Ok(Answer::Nothing),
-        Expect::Publish | Expect::Pong if code == "BUSY" => Ok(Answer::Nothing),
+        Expect::Publish | Expect::Pong if reason == Busy => Ok(Answer::Nothing),
         // A refusal is an answer too. A server refuses pings if it cannot save its data, for example.
-        Expect::Alive if !matches!(code, "LOADING" | "MASTERDOWN") => Ok(Answer::Alive),
-        Expect::MasterCheck if refusal::is_the_masters(code) => Ok(Answer::Nothing),
+        Expect::Alive if !matches!(reason, Loading | MasterDown) => Ok(Answer::Alive),
+        Expect::MasterCheck if reason.is_the_masters() => Ok(Answer::Nothing),
         Expect::ExactMembers(number) | Expect::ExactWriters(number) => {
-            Ok(Answer::ExactRefused(number, refusal::shown(error)))
+            Ok(Answer::ExactRefused(number, refusal.to_string()))
         }
-        Expect::ClientsById if code == "ERR" => Ok(Answer::NoListById),
-        Expect::Clients | Expect::ClientsById => Ok(Answer::Clients(Err(refusal::shown(error)))),
-        Expect::Killed => Ok(Answer::Killed(Err(refusal::shown(error)))),
-        Expect::ConnectionCheck if status != Status::Auth && !refusal::is_full(words) => {
+        Expect::ClientsById if refusal.is_generic() => Ok(Answer::NoListById),
+        Expect::Clients | Expect::ClientsById => Ok(Answer::Clients(Err(refusal.to_string()))),
+        Expect::Killed => Ok(Answer::Killed(Err(refusal.to_string()))),
+        Expect::ConnectionCheck
+            if !matches!(reason, WrongPassword | NotLoggedIn | TooManyClients) =>
+        {
             Ok(Answer::Nothing)
         }
-        Expect::Hello | Expect::Login | Expect::ConnectionCheck => {
-            Err(Refusal::Error(login_failure(expect, status, error, setting.login)))
+        Expect::Hello => {
+            let unsupported = "does not support RESP3; Redis 6 and newer do";
+            Err(BadReply::Refused(failure::of_login(refusal, setting.login, unsupported, None)))
         }
-        Expect::Token | Expect::TimedToken if is_no_counter(code, words) => {
-            Err(no_counter(&refusal::shown(error)))
+        Expect::Login | Expect::ConnectionCheck => {
+            let (unsupported, rule) = ("does not know a login command", rule::of_command(expect));
+            Err(BadReply::Refused(failure::of_login(refusal, setting.login, unsupported, rule)))
         }
-        Expect::TimedToken => {
-            let key = rule::in_topology(rule::KEY, setting.in_cluster);
-            Err(Refusal::Error(script::failure(
-                "the fencing token",
-                error,
-                key,
-                setting.in_cluster,
-            )))
+        Expect::Token | Expect::TimedToken if reason == WrongValue => {
+            Err(BadReply::Refused(failure::of_counter(refusal)))
         }
-        Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
+        Expect::TimedToken => Err(BadReply::Refused(failure::of_script(
+            refusal,
+            "the fencing token",
+            rule::KEY,
+            in_cluster,
+        ))),
+        Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal.clone()))),
         // The URL names one node of a cluster, whose channels work while the cluster is down. So only the key check fails, and
         // the connection stays.
         Expect::KeysChecked(KeyCheckPart::First | KeyCheckPart::Second)
-            if code == "CLUSTERDOWN" =>
+            if matches!(reason, ClusterDown | SlotUnserved) =>
         {
-            Ok(Answer::KeysChecked(Err(Box::new(failure(expect, status, error, false)))))
+            Ok(Answer::KeysChecked(Err(Box::new(refusal.error("")))))
         }
         // The lock's slot has just moved to another node. Report an error that a retry can mend.
-        Expect::KeysChecked(_) if code == "MOVED" && setting.in_cluster => Ok(Answer::KeysChecked(
-            Err(Box::new(Error::new(Status::Server, refusal::shown(error)))),
-        )),
-        Expect::KeysChecked(_) if refusal::is_forbidden(error) => {
+        Expect::KeysChecked(_) if reason == Moved && in_cluster => {
+            Ok(Answer::KeysChecked(Err(Box::new(Error::new(Status::Server, refusal.to_string())))))
+        }
+        Expect::KeysChecked(_) if reason.is_final() => {
             Ok(Answer::KeysChecked(Ok(KeyCheck::Forbidden)))
         }
-        Expect::Entries if refusal::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
+        Expect::Entries if reason.is_final() => Ok(Answer::Entries(Ok(Vec::new()))),
         // While a slot moves, `TRYAGAIN` means that this node has only some of the keys. So at least one exists.
-        Expect::KeysChecked(_) if code == "TRYAGAIN" => {
+        Expect::KeysChecked(_) if reason == TryAgain => {
             Ok(Answer::KeysChecked(Ok(KeyCheck::Taken)))
         }
         // The server cannot tell now: the keys may be at the slot's next node, or in the data that is being loaded.
-        Expect::KeysChecked(_) | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
-            let why = Box::new(failure(expect, status, error, setting.in_cluster));
+        Expect::KeysChecked(_) | Expect::Entries if matches!(reason, Ask | Loading) => {
+            let why = Box::new(refusal.error(""));
             Ok(if expect != Expect::Entries {
                 Answer::KeysChecked(Err(why))
             } else {
                 Answer::Entries(Err(why))
             })
         }
-        _ => Err(Refusal::Error(failure(expect, status, error, setting.in_cluster))),
-    }
-}
-
-/// The error for a command that has to succeed.
-pub(crate) fn failure(
-    expect: Expect,
-    status: Status,
-    error: &redis::ServerError,
-    in_cluster: bool,
-) -> Error {
-    let mut text = format!("the server says: {}", refusal::shown(error));
-    let words = refusal::details(error);
-    if matches!(expect, Expect::Subscribed(_)) && in_cluster && refusal::is_unknown(words) {
-        text.push_str("; it has no sharded channels, which Redis 7.0 and newer have");
-    } else if error.code() == "MOVED" {
-        text.push_str("; it is a cluster node: use redis-cluster://");
-    } else if status == Status::Denied {
-        text.push_str(&missing_rule(expect, words, in_cluster));
-    }
-    Error::new(status, text).caused_by(cause_of(words))
-}
-
-fn cause_of(words: &str) -> Option<Cause> {
-    if refusal::is_full(words) {
-        Some(Cause::TooManyClients)
-    } else if refusal::is_unknown(words) {
-        Some(Cause::UnknownCommand)
-    } else {
-        rule::is_about_names(words).then_some(Cause::ForbiddenName)
-    }
-}
-
-/// Whether `INCR` failed because of the key's value.
-fn is_no_counter(code: &str, words: &str) -> bool {
-    code == "WRONGTYPE"
-        || code == "ERR" && ["not an integer", "overflow"].iter().any(|part| words.contains(part))
-}
-
-/// Names the missing ACL rule, as the end of an error message.
-fn missing_rule(expect: Expect, words: &str, in_cluster: bool) -> String {
-    let rule = rule::missing(expect, words, in_cluster);
-    rule.map(|rule| format!(" (missing rule: {rule})")).unwrap_or_default()
-}
-
-fn login_failure(
-    expect: Expect,
-    status: Status,
-    error: &redis::ServerError,
-    login: Option<&Login>,
-) -> Error {
-    let words = refusal::details(error);
-    let mut text = match status {
-        Status::Auth => "the server does not accept the user or the password",
-        Status::Denied if error.code() == "NOPERM" => {
-            "the server denies this user the login commands"
+        Expect::Subscribed(_) if in_cluster && reason.is_unknown() => Err(BadReply::Refused(
+            refusal.error("; it has no sharded channels, which Redis 7.0 and newer have"),
+        )),
+        _ => {
+            let names = if matches!(expect, Expect::Token | Expect::MasterCheck) {
+                rule::KEY
+            } else {
+                rule::CHANNELS
+            };
+            Err(BadReply::Refused(match rule::of_command(expect) {
+                Some(command) => failure::of_command(refusal, command, names, in_cluster),
+                None => refusal.error(""),
+            }))
         }
-        Status::Denied => "the server refuses connections from this host",
-        Status::Invalid => "the server does not have the database",
-        Status::Unsupported if expect == Expect::Hello => {
-            "the server does not support RESP3; Redis 6 and newer do"
-        }
-        Status::Unsupported => "the server does not know a login command",
-        _ if refusal::is_full(words) => "the server has no room for another client",
-        _ => "the server refuses the login",
     }
-    .to_owned();
-    text.push_str(": ");
-    text.push_str(&refusal::shown_at_login(error, login));
-    let password = login.and_then(|login| login.password.as_deref()).unwrap_or_default();
-    if status == Status::Auth && password.trim() != password {
-        text.push_str(
-            " (the password begins or ends with white space, which counts as part of it)",
-        );
-    }
-    if status == Status::Denied {
-        text.push_str(&missing_rule(expect, words, false));
-    }
-    Error::new(status, text).caused_by(cause_of(words))
 }
 
 /// The counts in the reply to `PUBSUB NUMSUB`.
@@ -367,10 +294,10 @@ fn front(value: &Value) -> Option<Front> {
     Some(counts::estimate_front([length, seated, members], called))
 }
 
-fn members_and_readers(value: &Value) -> Result<(u64, u64), Refusal> {
+fn members_and_readers(value: &Value) -> Result<(u64, u64), BadReply> {
     match counts(value).as_deref() {
         Some(&[members, readers]) => Ok((members, readers)),
-        _ => Err(Refusal::Nonsense),
+        _ => Err(BadReply::Nonsense),
     }
 }
 
@@ -397,11 +324,6 @@ pub(crate) fn members_of(value: &Value) -> Option<u64> {
         [count] => Some(count),
         _ => None,
     }
-}
-
-fn no_counter(why: &str) -> Refusal {
-    let text = format!("the key of the fencing counter cannot be used as a counter: {why}");
-    Refusal::Error(Error::new(Status::Fence, text))
 }
 
 fn integer(value: &Value) -> Option<u64> {

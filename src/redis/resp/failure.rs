@@ -1,0 +1,88 @@
+//! Describes a refusal to the user, with the cure if there is one.
+
+use super::login::Login;
+use super::refusal::{Lacks, Reason, Refusal};
+use super::rule;
+use crate::base::error::{Error, Status};
+
+/// The error for a command that has to succeed. `command` is the ACL rule for the command, and `names` the pattern for its keys
+/// or channels.
+pub(super) fn of_command(
+    refusal: &Refusal,
+    command: &'static str,
+    names: &'static str,
+    in_cluster: bool,
+) -> Error {
+    let missing = |rule| refusal.missing_rule(rule::in_topology(rule, in_cluster));
+    match refusal.reason {
+        Reason::Moved => refusal.error("; it is a cluster node: use redis-cluster://"),
+        Reason::Forbidden(Lacks::Name) => refusal.error(&missing(names)),
+        _ => refusal.error(&missing(command)),
+    }
+}
+
+/// The error for a command of the login. `unsupported` says what it means if the server does not know the command, and `rule` is
+/// the ACL rule for the command, if it needs one.
+pub(super) fn of_login(
+    refusal: &Refusal,
+    login: Option<&Login>,
+    unsupported: &str,
+    rule: Option<&str>,
+) -> Error {
+    let status = refusal.reason.status();
+    let what = match refusal.reason {
+        Reason::WrongPassword | Reason::NotLoggedIn => "does not accept the user or the password",
+        Reason::Forbidden(_) => "denies this user the login commands",
+        Reason::ProtectedMode => "refuses connections from this host",
+        Reason::NoSuchDatabase => "does not have the database",
+        Reason::TooManyClients => "has no room for another client",
+        _ if status == Status::Unsupported => unsupported,
+        _ => "refuses the login",
+    };
+    let mut text = if login.is_some_and(|login| refusal.repeats(login)) {
+        format!("the server {what}: the answer is not shown, because it repeats the login")
+    } else {
+        format!("the server {what}: {refusal}")
+    };
+    let password = login.and_then(|login| login.password.as_deref()).unwrap_or_default();
+    if status == Status::Auth && password.trim() != password {
+        text.push_str(
+            " (the password begins or ends with white space, which counts as part of it)",
+        );
+    }
+    text.extend(rule.map(|rule| refusal.missing_rule(rule)));
+    Error::new(status, text).caused_by(refusal.reason.cause())
+}
+
+/// The error for a script with named errors. `what` is its purpose, and `keys` are the ACL patterns for its keys.
+pub(crate) fn of_script(
+    refusal: &Refusal,
+    what: &str,
+    keys: &'static str,
+    in_cluster: bool,
+) -> Error {
+    let (text, command) = refusal.split_command();
+    let denied = |rule: &str| (Status::Denied, format!(" (missing rule: {rule})"));
+    let (status, hint) = match (refusal.reason, command) {
+        (Reason::Forbidden(lacks) | Reason::ForbiddenInScript(lacks), command) => {
+            match (lacks, command) {
+                (Lacks::Name, _) => denied(rule::in_topology(keys, in_cluster)),
+                (Lacks::Command, Some(command)) => denied(&format!("+{command}")),
+                (Lacks::Command, None) => denied(rule::SCRIPT),
+            }
+        }
+        // The slot is being moved. The next attempt asks the cluster anew.
+        (Reason::KeyNotLocal, _) if in_cluster => (Status::Disconnected, String::new()),
+        (reason, Some(command)) if !reason.is_passing() => {
+            (Status::Unsupported, format!(" (at {} in a script)", command.to_uppercase()))
+        }
+        (reason, _) => (reason.status(), String::new()),
+    };
+    Error::new(status, format!("the server refuses {what}: {text}{hint}"))
+}
+
+/// The error for a fencing counter that another client has set to an unusable value.
+pub(super) fn of_counter(why: &dyn std::fmt::Display) -> Error {
+    let text = format!("the key of the fencing counter cannot be used as a counter: {why}");
+    Error::new(Status::Fence, text)
+}
