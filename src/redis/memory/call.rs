@@ -1,6 +1,6 @@
 //! The scripts of the line (`src/redis/scripts/call.lua` and `src/redis/scripts/call_strays.lua`), for servers without Lua.
 
-use crate::redis::resp::reply::COUNT_LIMIT;
+use crate::redis::resp::COUNT_LIMIT;
 
 /// The commands that the scripts use.
 pub trait ScriptHost {

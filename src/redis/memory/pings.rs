@@ -2,7 +2,7 @@
 
 use super::call::ScriptHost;
 use super::reservations::Reply;
-use crate::redis::resp::reply::COUNT_LIMIT;
+use crate::redis::resp::COUNT_LIMIT;
 use crate::redis::resp::{EXACT_PING, WRITERS_PING};
 
 /// Runs a ping script with the words that follow it in `EVAL`. Returns `None` for any other script.

@@ -1,7 +1,7 @@
 //! The commands of the line: tickets and calls. `src/redis/memory/call.rs` has their scripts in Rust.
 
-use super::answer::Expect;
 use super::commands::{Commands, words};
+use super::expect::Expect;
 use super::writer::Word;
 use crate::base::lua::{Script, lua};
 use crate::protocol::{Call, Cause, Come, HolderId, Names, Ticket, wire};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
+use super::expect::{Expect, Members, RoleQuestion};
 use super::expected_replies::ExpectedReplies;
 use super::hello::Product;
 use super::login::Login;
@@ -48,6 +48,35 @@ pub(crate) enum NodeQuestions {
     Masters,
     Id,
     IdAndMasters,
+}
+
+/// The connection for a command, if the server speaks only RESP2 and the client has two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    /// The connection that subscribes. It has the name that other clients see, and that they can end.
+    Channels,
+    /// The other connection.
+    Rest,
+}
+
+impl Side {
+    pub(crate) fn other(self) -> Self {
+        match self {
+            Self::Channels => Self::Rest,
+            Self::Rest => Self::Channels,
+        }
+    }
+}
+
+/// What is noted about each command in a [`Commands`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Asked {
+    pub(crate) expect: Expect,
+    pub(crate) side: Side,
+    /// The offset in the buffer at which the command's bytes end.
+    pub(crate) end: usize,
+    /// The script, if the command is an `EVALSHA`.
+    pub(crate) hashed: Option<&'static Script>,
 }
 
 /// Commands to write, and the replies that they expect.

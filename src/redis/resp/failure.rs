@@ -80,9 +80,3 @@ pub(crate) fn of_script(
     };
     Error::new(status, format!("the server refuses {what}: {text}{hint}"))
 }
-
-/// The error for a fencing counter that another client has set to an unusable value.
-pub(super) fn of_counter(why: &dyn std::fmt::Display) -> Error {
-    let text = format!("the key of the fencing counter cannot be used as a counter: {why}");
-    Error::new(Status::Fence, text)
-}

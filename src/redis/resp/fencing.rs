@@ -1,7 +1,7 @@
 //! The commands for fencing tokens.
 
-use super::answer::Expect;
 use super::commands::Commands;
+use super::expect::Expect;
 use crate::base::lua::{Script, lua};
 use crate::protocol::{Names, Tokens};
 

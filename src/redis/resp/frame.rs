@@ -6,6 +6,7 @@ use redis::Value;
 
 use super::answer::Answer;
 use super::commands::TEST_MESSAGE;
+use super::expect::Purpose;
 use super::expected_replies::ExpectedOutcome;
 use crate::base::error::Error;
 use crate::protocol::Names;
@@ -60,17 +61,6 @@ pub(crate) struct RefusedLeave {
     /// Whether the owner waits for [`Answer::Left`].
     pub(crate) is_awaited: bool,
     pub(crate) why: Error,
-}
-
-/// What a refused command was for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// To draw a fencing token. Another request may hold the lock by now.
-    Token,
-    /// To count the members for a waiter, which may hold the lock by now.
-    Count,
-    /// Anything else that the membership needs.
-    Membership,
 }
 
 /// Identifies who sent a batch of commands on a connection that several locks share: the lock by its names, and its

@@ -1,7 +1,7 @@
 //! The commands that look for reservations and periods.
 
-use super::answer::{Expect, KeyCheckPart};
 use super::commands::Commands;
+use super::expect::{Expect, KeyCheckPart};
 use crate::protocol::{Mode, Names};
 
 impl Commands {

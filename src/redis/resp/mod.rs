@@ -3,8 +3,8 @@
 //! This folder may use the types of `protocol` and the scripts of `reservations`. It has no socket, clock, mutex or log, and
 //! remembers nothing about a server: that is the job of `server`, the layer above.
 //!
-//! Start with [`Commands`], which notes the reply that each command expects. Then read [`reply`], which turns it into an
-//! [`Answer`].
+//! Start with [`Commands`], which notes the reply that each command expects. Then read [`Expect::read`], which turns it into
+//! an [`Answer`].
 
 mod answer;
 mod call;
@@ -12,6 +12,8 @@ mod call;
 pub(crate) mod catalog;
 mod channel_list;
 mod commands;
+mod counts;
+mod expect;
 mod expected_replies;
 pub(crate) mod failure;
 mod fencing;
@@ -25,22 +27,25 @@ mod offers;
 mod pause;
 mod period;
 pub(crate) mod refusal;
-pub(crate) mod reply;
 mod reservations;
 pub(crate) mod rule;
 mod script;
 pub(crate) mod writer;
 
-pub(crate) use answer::{
-    Answer, ClaimPart, Expect, KeyCheckPart, ListedEntry, Members, Reply, RoleQuestion, Side,
-    field, text_of,
-};
+pub(crate) use answer::{Answer, ListedEntry, Reply, field, text_of};
 pub(crate) use call::{CALL, CALL_STRAYS, DRAW_TICKET};
 pub(crate) use channel_list::ChannelList;
-pub(crate) use commands::{Commands, EXACT_PING, NodeQuestions, SENTINELS_CHANNEL, WRITERS_PING};
+pub(crate) use commands::{
+    Commands, EXACT_PING, NodeQuestions, SENTINELS_CHANNEL, Side, WRITERS_PING,
+};
+pub(crate) use counts::COUNT_LIMIT;
+pub(crate) use expect::{
+    BadReply, ClaimPart, Expect, KeyCheckPart, Members, Purpose, ReplyContext, RoleQuestion,
+    Warning, counted_writers, is_to_hello, members_of,
+};
 pub(crate) use expected_replies::{ExpectedOutcome, Match, compare};
 pub(crate) use fencing::DRAW_BY_CLOCK;
-pub(crate) use frame::{Frame, Owner, Purpose, RefusedLeave};
+pub(crate) use frame::{Frame, Owner, RefusedLeave};
 pub(crate) use holders::Holders;
 pub(crate) use login::Login;
 pub(crate) use offers::{OfferNews, OfferStep, offer_channel};

@@ -1,7 +1,8 @@
 //! The commands of a semaphore's offers, and their replies. `offers.lua` says what they do.
 
-use super::answer::{Expect, Reply};
+use super::answer::Reply;
 use super::commands::{Commands, words};
+use super::expect::Expect;
 use super::refusal::Reason;
 use super::writer::Word;
 use crate::base::lua::{Script, lua};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::answer::{Expect, Reply};
+use super::answer::Reply;
 use super::commands::Commands;
+use super::expect::Expect;
 use crate::protocol::{Mode, Names};
 use crate::redis::reservations::PAUSE_FIELD;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::answer::Expect;
 use super::commands::{Commands, words};
+use super::expect::Expect;
 use super::writer::Word;
 use crate::protocol::{HolderId, Mode, Names};
 use crate::redis::reservations::{PERIOD, PERIOD_FIELD};

@@ -1,8 +1,5 @@
 //! The errors that servers send. Only this file reads their words, and all other code matches on the [`Reason`].
 
-#[cfg(test)]
-mod tests;
-
 use std::fmt;
 
 use redis::Value;
@@ -329,3 +326,6 @@ fn without_names(words: &str) -> String {
         None => words.to_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests;

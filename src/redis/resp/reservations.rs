@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::answer::{Expect, text_of};
+use super::answer::text_of;
 use super::commands::{Commands, words};
+use super::expect::Expect;
 use super::fencing::DRAW_BY_CLOCK;
 use super::writer::Word;
 use crate::protocol::hold::EntryTerm;

@@ -1,6 +1,4 @@
-//! The ACL rules that a user needs, and the rule that an error is about.
-
-use super::answer::Expect;
+//! The ACL rules that a user needs.
 
 pub(crate) const SUBSCRIBE: &str = "+subscribe";
 pub(crate) const UNSUBSCRIBE: &str = "+unsubscribe";
@@ -61,50 +59,4 @@ pub(crate) fn in_topology(rule: &'static str, in_cluster: bool) -> &'static str 
 pub(crate) fn sharded(rule: &'static str) -> &'static str {
     let other = IN_CLUSTER.iter().find(|(plain, _)| *plain == rule);
     other.map_or(rule, |(_, sharded)| sharded)
-}
-
-/// The ACL rule for a command.
-pub(super) fn of_command(expect: Expect) -> Option<&'static str> {
-    match expect {
-        Expect::Login => Some(DATABASE),
-        Expect::Publish | Expect::Pong | Expect::Receivers(_) => Some(PUBLISH),
-        Expect::Subscribed(_) => Some(SUBSCRIBE),
-        Expect::Dropped(_) | Expect::Left(_) | Expect::AfterLeave { .. } => Some(UNSUBSCRIBE),
-        Expect::Members(_)
-        | Expect::Counts
-        | Expect::Writers(_)
-        | Expect::Followed
-        | Expect::Turn
-        | Expect::InLine(_) => Some(COUNT),
-        Expect::ExactMembers(_) | Expect::ExactWriters(_) | Expect::Called => Some(SCRIPT),
-        Expect::Token | Expect::Ticket => Some(TOKEN),
-        Expect::MasterCheck => Some(GUARD),
-        Expect::Clients | Expect::ClientsById => Some(LIST),
-        Expect::Killed => Some(KILL),
-        Expect::TimedToken
-        | Expect::Claimed { .. }
-        | Expect::Unreserved(_)
-        | Expect::Period(_)
-        | Expect::MemoryPolicy
-        | Expect::KeysChecked(_)
-        | Expect::Entries
-        | Expect::Alive
-        | Expect::Hello
-        | Expect::LoginAgain
-        | Expect::Role(_)
-        | Expect::ClusterInfo
-        | Expect::NodeId
-        | Expect::Named
-        | Expect::Sentinels
-        | Expect::Touched
-        | Expect::ConnectionCheck
-        | Expect::BestEffort
-        | Expect::NoteRemoved
-        | Expect::Noted
-        | Expect::PongElsewhere
-        | Expect::ClientId
-        | Expect::Offers
-        | Expect::EchoTest
-        | Expect::Question => None,
-    }
 }

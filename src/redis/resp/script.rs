@@ -1,7 +1,7 @@
 //! Runs Lua scripts.
 
-use super::answer::{Asked, Expect};
-use super::commands::{Commands, words};
+use super::commands::{Asked, Commands, words};
+use super::expect::Expect;
 use super::writer::{self, Word};
 use crate::base::lua::Script;
 

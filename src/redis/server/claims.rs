@@ -17,11 +17,10 @@ use super::uptime;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Claim, Entry, HolderId, Mutant, Names, Verdict};
 use crate::redis::reservations::{ANCHOR, AgeSource, MasterTerm, Replication, Unusable, clock_key};
-use crate::redis::resp::reply::members_of;
 use crate::redis::resp::writer::Word;
 use crate::redis::resp::{
     Answer, ClaimArguments, ClaimPart, Commands, Expect, Reason, Refusal, claim_outcome, failure,
-    field, rule, term_and_age, text_of,
+    field, members_of, rule, term_and_age, text_of,
 };
 
 /// How often a connection with claims asks for `cluster-node-timeout`, at most.

@@ -7,8 +7,7 @@ use super::batch::Lane;
 use super::send_queue::WINDOW;
 use crate::protocol::{Audience, Mode, Name};
 use crate::redis::resp::hello::Product;
-use crate::redis::resp::reply::counted_writers;
-use crate::redis::resp::{Answer, Commands, Expect, Owner};
+use crate::redis::resp::{Answer, Commands, Expect, Owner, counted_writers};
 
 /// The least time between two count commands, in which more waiters can gather. Waiters that were counted together are due
 /// together again, so each is delayed only once.

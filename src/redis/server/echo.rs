@@ -48,7 +48,7 @@ impl EchoTest {
     /// Every command that publishes is checked, not only the test, because the server's settings can change while it runs.
     pub(super) fn finds_garbling(&mut self, expect: Expect, value: &Value) -> bool {
         match (expect, value) {
-            (_, Value::BulkString(_)) => return self.is_suspect && may_publish(expect),
+            (_, Value::BulkString(_)) => return self.is_suspect && expect.may_publish(),
             (Expect::Hello, _) => self.is_suspect = may_be_valkey_9(value),
             // Nothing was delivered, for example because the user may not use this lock. The next join tests again.
             (Expect::EchoTest, Value::ServerError(_) | Value::Int(0)) if self.is_suspect => {
@@ -68,23 +68,4 @@ fn may_be_valkey_9(hello: &Value) -> bool {
         Some([(9..), ..]) => hello::field(hello, "server").is_some_and(|name| name == "valkey"),
         _ => false,
     }
-}
-
-/// Whether the command may publish an echo. None of these has a bulk string as its reply, so one in that place is a piece of an
-/// echo.
-fn may_publish(expect: Expect) -> bool {
-    matches!(
-        expect,
-        Expect::EchoTest
-            | Expect::Publish
-            | Expect::Pong
-            | Expect::PongElsewhere
-            | Expect::Receivers(_)
-            | Expect::ExactMembers(_)
-            | Expect::ExactWriters(_)
-            | Expect::Called
-            | Expect::Noted
-            | Expect::Offers
-            | Expect::BestEffort
-    )
 }

@@ -30,10 +30,9 @@ use super::warnings;
 use crate::base::error::Status;
 use crate::protocol::{Confirmation, Names, SharedConnectionId, Time};
 use crate::redis::resp::hello::{self, Product};
-use crate::redis::resp::reply::{self, BadReply, Setting};
 use crate::redis::resp::{
-    Answer, ClaimPart, Commands, Expect, ExpectedOutcome, Frame, Login, Match, Members, Owner,
-    Purpose, Reason, Refusal, RefusedLeave, RoleQuestion, Side,
+    Answer, BadReply, Commands, Expect, ExpectedOutcome, Frame, Login, Match, Owner, Reason,
+    Refusal, RefusedLeave, ReplyContext, RoleQuestion, Side, is_to_hello,
 };
 use crate::redis::transport::Transport;
 
@@ -469,7 +468,7 @@ impl<T: Transport> RespStream<T> {
         }
         let refusal = Refusal::of(&value);
         let refusal = refusal.as_ref();
-        if expect == Expect::LoginAgain && reply::is_to_hello(&value, refusal) {
+        if expect == Expect::LoginAgain && is_to_hello(&value, refusal) {
             warnings::warn_of_refused_login(Status::Auth);
             self.refused(expect, now);
             return self.reply(value, now);
@@ -490,13 +489,7 @@ impl<T: Transport> RespStream<T> {
             return Ok(frame);
         }
         if let (Some(node), Some(refusal)) = (&self.node, refusal)
-            && !matches!(
-                expect,
-                Expect::PongElsewhere
-                    | Expect::EchoTest
-                    | Expect::Counts
-                    | Expect::Claimed { part: ClaimPart::Anchor, .. }
-            )
+            && !expect.may_be_for_other_slot()
             && let Some(why) = node.slot_error(refusal)
         {
             let slot_alone = matches!(refusal.reason, Reason::Moved | Reason::SlotUnserved);
@@ -652,15 +645,20 @@ impl<T: Transport> RespStream<T> {
         self.check_server(expect, value)?;
         self.naming.read(expect, refusal).map_err(ConnectionError::Refused)?;
         self.role.note_answer(expect, now);
-        if let Some(refusal) = refusal {
-            warnings::warn_of_refusal(expect, refusal, self.node.is_some());
-        }
-        let login = self.pending.as_ref().map(|pending| &pending.login);
-        let setting = Setting { login, in_cluster: self.node.is_some(), product: self.product };
+        let mut cx = ReplyContext {
+            login: self.pending.as_ref().map(|pending| &pending.login),
+            in_cluster: self.node.is_some(),
+            product: self.product,
+            receivers: &mut self.receivers,
+            warning: None,
+        };
         let answer = match self.reservations.read(expect, value, now) {
             Some(answer) => answer.map_err(BadReply::Refused),
-            None => reply::read(expect, value, refusal, &mut self.receivers, &setting),
+            None => expect.read(value, refusal, &mut cx),
         };
+        if let (Some(refusal), Some(warning)) = (refusal, cx.warning) {
+            warnings::warn_of_refusal(warning, refusal, cx.in_cluster);
+        }
         if !expect.is_of_login() {
             self.pending = None;
         }
@@ -675,7 +673,7 @@ impl<T: Transport> RespStream<T> {
             Err(BadReply::Refused(why)) if expect == Expect::Counts && self.is_shared() => {
                 Ok(Frame::NotCounted(self.counting.refused(), why))
             }
-            Err(BadReply::Refused(why)) => match (&self.answered_to, purpose_of(expect, refusal)) {
+            Err(BadReply::Refused(why)) => match (&self.answered_to, expect.purpose(refusal)) {
                 (Some(owner), Some(purpose)) if self.is_shared() => {
                     Ok(Frame::Refused { owner: owner.clone(), purpose, why })
                 }
@@ -764,18 +762,5 @@ impl<T: Transport> RespStream<T> {
         if let Some(second) = &mut self.second {
             second.framed.transport.close();
         }
-    }
-}
-
-/// What a refused command was for. `None` if the connection has to end: the server cannot hold locks now, or a subscription
-/// would remain for good.
-fn purpose_of(expect: Expect, refusal: Option<&Refusal>) -> Option<Purpose> {
-    match (expect, refusal.map(|refusal| refusal.reason)) {
-        (_, Some(Reason::ReadOnly)) => None,
-        (Expect::Token | Expect::TimedToken, _) => Some(Purpose::Token),
-        (Expect::Members(Members::Now) | Expect::Writers(Members::Now), _) => Some(Purpose::Count),
-        _ if expect == Expect::Alive || expect.is_leave() => None,
-        (_, Some(_)) => Some(Purpose::Membership),
-        _ => None,
     }
 }

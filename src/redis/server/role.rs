@@ -18,8 +18,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
 use crate::protocol::Names;
 use crate::redis::resp::{
-    Commands, Expect, NodeQuestions, Reason, Refusal, RoleQuestion, hello, refusal, reply, rule,
-    text_of, writer,
+    Commands, Expect, NodeQuestions, Reason, Refusal, RoleQuestion, hello, members_of, refusal,
+    rule, text_of, writer,
 };
 
 /// The role is not asked for again within this time. A reply takes about as long to cross a network, so a new one would not be
@@ -161,7 +161,7 @@ impl RoleWatch {
             (Expect::ClusterInfo, Some(node)) => node.read_info(reply),
             (Expect::Sentinels, _) => {
                 if let Sentinels::Asked(hidden) = &self.sentinels {
-                    hidden.warn(reply::members_of(reply).unwrap_or(0));
+                    hidden.warn(members_of(reply).unwrap_or(0));
                 }
                 Ok(())
             }

@@ -5,19 +5,25 @@ use redis::Value;
 
 use crate::base::error::Status;
 use crate::base::first_time::warn_once;
-use crate::redis::resp::{Expect, Refusal, failure, hello, rule};
+use crate::redis::resp::{Refusal, Warning, failure, hello, rule};
 
-/// Warns if the library goes on without the refused command, and the user should know.
-pub(super) fn warn_of_refusal(expect: Expect, refusal: &Refusal, in_cluster: bool) {
-    match expect {
-        Expect::LoginAgain => warn_of_refused_login(refusal.reason.status()),
-        Expect::Noted => warn_without_notes(refusal),
-        Expect::Period(_) => warn_without_period(refusal, in_cluster),
-        // An old server has no list by id, and the full list takes its place.
-        Expect::ClientsById if refusal.is_generic() => {}
-        Expect::Clients | Expect::ClientsById => warn_without_reaping("CLIENT LIST", refusal),
-        Expect::Killed => warn_without_reaping("CLIENT KILL", refusal),
-        _ => {}
+pub(super) fn warn_of_refusal(warning: Warning, refusal: &Refusal, in_cluster: bool) {
+    match warning {
+        Warning::OldLogin => warn_of_refused_login(refusal.reason.status()),
+        Warning::NoReaping(command) => warn_once!(
+            command, answer = refusal.to_string().as_str();
+            "the server refuses a command, so silent clients cannot be disconnected"
+        ),
+        Warning::NoNotes => warn_once!(
+            target: "portalock::setup", answer = refusal.to_string().as_str();
+            "short acquires cannot get past a dead host without the rules {} {} {} {}",
+            rule::LINE_KEY, rule::SCRIPT, rule::TOKEN, rule::EXPIRE
+        ),
+        Warning::NoPeriod => warn_once!(
+            target: "portalock::setup",
+            "the period ends with this process or its connection, because {}",
+            failure::of_script(refusal, "the period", rule::HOLD_KEY, in_cluster)
+        ),
     }
 }
 
@@ -30,27 +36,4 @@ pub(super) fn warn_if_untested(hello: &Value) {
 /// Warns that the server has refused changed credentials. The server's words are left out, because they may repeat the password.
 pub(super) fn warn_of_refused_login(status: Status) {
     log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
-}
-
-fn warn_without_reaping(command: &str, refusal: &Refusal) {
-    warn_once!(
-        command, answer = refusal.to_string().as_str();
-        "the server refuses a command, so silent clients cannot be disconnected"
-    );
-}
-
-fn warn_without_notes(refusal: &Refusal) {
-    warn_once!(
-        target: "portalock::setup", answer = refusal.to_string().as_str();
-        "short acquires cannot get past a dead host without the rules {} {} {} {}",
-        rule::LINE_KEY, rule::SCRIPT, rule::TOKEN, rule::EXPIRE
-    );
-}
-
-fn warn_without_period(refusal: &Refusal, in_cluster: bool) {
-    warn_once!(
-        target: "portalock::setup",
-        "the period ends with this process or its connection, because {}",
-        failure::of_script(refusal, "the period", rule::HOLD_KEY, in_cluster)
-    );
 }
