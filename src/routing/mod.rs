@@ -10,7 +10,6 @@
 mod cluster;
 mod cluster_layout;
 mod driver;
-mod failovers;
 mod login_file;
 mod master_report;
 pub(crate) mod router;

@@ -4,15 +4,13 @@
 //! text.
 //!
 //! The thread that sends a command also executes it, under the mutex of the server. The replies go through a socket
-//! pair, so that a client waits for them as for those of any other server. Start with [`Memory`], then read `commands`.
+//! pair, so that a client waits for them as for those of any other server. Start with [`Memory`], then read `state`.
 
 pub(crate) mod call;
-mod commands;
 #[cfg(feature = "simulation")]
 mod connection;
 mod frame;
 mod known;
-mod period;
 pub(crate) mod pings;
 mod reservations;
 mod state;

@@ -171,11 +171,20 @@ impl Reservations {
     }
 
     /// Returns the hash with this name, creating it if needed, and makes it live at least until `expires`.
-    pub(super) fn hash_until(&mut self, name: &[u8], now: u64, expires: u64) -> &mut Hash {
+    fn hash_until(&mut self, name: &[u8], now: u64, expires: u64) -> &mut Hash {
         self.hash(name, now);
         let hash = self.hashes.entry(name.to_vec()).or_default();
         hash.expires = hash.expires.max(expires);
         hash
+    }
+
+    /// Stores a period in the hash `key`, which keeps the lock taken until `expiry`. A period that ends later is left as it is.
+    pub(super) fn begin_period(&mut self, key: &[u8], now: u64, expiry: u64, pong: &[u8]) {
+        let fields = &mut self.hash_until(key, now, expiry).fields;
+        let entry = fields.entry(PERIOD.into()).or_default();
+        if parts(entry).is_none_or(|(_, other, _)| other <= expiry) {
+            *entry = [format!("0 {expiry} ").as_bytes(), pong].concat();
+        }
     }
 
     fn remove(&mut self, key: &[u8], id: &[u8], now: u64) -> bool {
@@ -406,7 +415,7 @@ impl Reservations {
 }
 
 /// Splits the value of an entry (`<term> <expiry> <pong>`) or of a master's key (`<term> <since>`) into term, time and rest.
-pub(super) fn parts(entry: &[u8]) -> Option<(&str, u64, &[u8])> {
+fn parts(entry: &[u8]) -> Option<(&str, u64, &[u8])> {
     let mut words = entry.splitn(3, |byte| *byte == b' ');
     let (term, time) = (words.next()?, words.next()?);
     Some((str::from_utf8(term).ok()?, number(time)?, &entry[term.len() + 1 + time.len()..]))

@@ -1,24 +1,30 @@
-//! The connections and the data of a memory server.
+//! The connections and the data of a memory server, and the commands that this library sends. They work as in Redis.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use redis::Parser;
 
-use super::frame::{self, Frame};
+use super::call::{ScriptHost, run_call, run_call_strays};
+use super::frame::{self, Frame, bulk};
+use super::pings::run_ping;
 use super::reservations::Reservations;
+use crate::base::glob;
+use crate::redis::reservations::PERIOD;
+use crate::redis::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK, DRAW_TICKET};
 use crate::redis::transport::OwnSocket;
 
 /// A connection with more unsent bytes than this is ended. Redis has the same limit for subscribers.
 const MAX_BACKLOG: usize = 32 * 1024 * 1024;
 
-pub(super) struct Session {
+struct Session {
     end: OwnSocket,
-    pub(super) name: Vec<u8>,
-    pub(super) channels: BTreeSet<Vec<u8>>,
+    name: Vec<u8>,
+    channels: BTreeSet<Vec<u8>>,
     /// Keeps the beginning of an incomplete command. `None` while the connection's commands are being executed.
     parser: Option<Parser>,
     /// Replies and messages that are not sent yet.
@@ -31,11 +37,11 @@ pub(super) struct Session {
 #[derive(Default)]
 pub(super) struct State {
     last: u64,
-    pub(super) sessions: BTreeMap<u64, Session>,
+    sessions: BTreeMap<u64, Session>,
     /// The subscribers of each channel that has any.
-    pub(super) channels: HashMap<Vec<u8>, BTreeSet<u64>>,
-    pub(super) counters: HashMap<Vec<u8>, usize>,
-    pub(super) reservations: Reservations,
+    channels: HashMap<Vec<u8>, BTreeSet<u64>>,
+    counters: HashMap<Vec<u8>, usize>,
+    reservations: Reservations,
     /// The connections that have new bytes in `out`.
     touched: BTreeSet<u64>,
 }
@@ -73,7 +79,7 @@ impl State {
     }
 
     /// Appends a frame to the output of a connection.
-    pub(super) fn write(&mut self, id: u64, frame: &Frame) {
+    fn write(&mut self, id: u64, frame: &Frame) {
         if let Some(session) = self.sessions.get_mut(&id) {
             frame::write(&mut session.out, frame);
             self.touched.insert(id);
@@ -104,7 +110,7 @@ impl State {
         let _ = session.end.shutdown(Shutdown::Both);
     }
 
-    pub(super) fn unlist(&mut self, id: u64, channel: &[u8]) {
+    fn unlist(&mut self, id: u64, channel: &[u8]) {
         let Some(subscribers) = self.channels.get_mut(channel) else {
             return;
         };
@@ -113,10 +119,188 @@ impl State {
             self.channels.remove(channel);
         }
     }
+
+    /// Executes one command atomically.
+    fn execute(&mut self, id: u64, words: &[Vec<u8>]) {
+        let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        let Some((name, arguments)) = words.split_first() else {
+            return;
+        };
+        let name = name.to_ascii_uppercase();
+        match (name.as_slice(), arguments) {
+            (b"SUBSCRIBE", channels @ [_, ..]) => self.subscribe(id, channels),
+            (b"UNSUBSCRIBE", channels @ [_, ..]) => self.unsubscribe(id, channels),
+            (name, arguments) => {
+                let reply = self.reserve(&words).unwrap_or_else(|| self.reply(id, name, arguments));
+                self.write(id, &reply);
+            }
+        }
+    }
+
+    /// Executes a command that is about reservations. Returns `None` for any other command.
+    fn reserve(&mut self, words: &[&[u8]]) -> Option<Frame> {
+        let count = |channel: &[u8]| self.channels.get(channel).map_or(0, |all| all.len());
+        self.reservations.serve(words, unix_time().as_millis() as u64, count)
+    }
+
+    fn reply(&mut self, id: u64, name: &[u8], arguments: &[&[u8]]) -> Frame {
+        match (name, arguments) {
+            // Any login is accepted, because the program under test may set credentials.
+            (b"HELLO", [b"3"] | [b"3", b"AUTH", _, _]) => hello(id),
+            (b"AUTH", _) => Frame::Simple("OK"),
+            (b"PING", []) => Frame::Simple("PONG"),
+            (b"PUBLISH", [channel, payload]) => Frame::Number(self.publish(channel, payload)),
+            (b"PUBSUB", [b"NUMSUB", channels @ ..]) => self.count(channels),
+            (b"PUBSUB", [b"CHANNELS", pattern]) => {
+                let found = self.channels.keys().filter(|channel| glob::matches(pattern, channel));
+                Frame::List(found.map(|channel| bulk(channel.clone())).collect())
+            }
+            (b"INCR", [key]) => Frame::Number(self.draw(key) as usize),
+            (b"EVAL", [script, b"1", key]) if DRAW_TICKET.is(script) => {
+                Frame::Number(self.draw(key) as usize)
+            }
+            (b"EVAL", [script, b"1", key, _]) if DRAW_BY_CLOCK.is(script) => {
+                let counter = self.counters.entry(key.to_vec()).or_default();
+                *counter = (*counter + 1).max(unix_time().as_micros() as usize);
+                bulk(counter.to_string())
+            }
+            (b"EVAL" | b"EVALSHA", [script, words @ ..]) if CALL.is(script) => {
+                let numbers = run_call(self, words).unwrap_or_default();
+                Frame::List(numbers.into_iter().map(|n| Frame::Number(n as usize)).collect())
+            }
+            (b"EVAL", [script, words @ ..]) if CALL_STRAYS.is(script) => {
+                Frame::Number(run_call_strays(self, words).unwrap_or_default().into())
+            }
+            (b"EVAL", [script, b"1", key, span, pong]) if PERIOD.is(script) => {
+                let span: u64 = String::from_utf8_lossy(span).parse().unwrap_or_default();
+                let now = unix_time().as_millis() as u64;
+                self.reservations.begin_period(key, now, now + span, pong);
+                Frame::Number(0)
+            }
+            (b"EVAL" | b"EVALSHA", [script, words @ ..]) => run_ping(self, script, words)
+                .map_or(Frame::Error("ERR unknown script for a memory server"), Frame::from),
+            (b"EXPIRE", [_, _]) => Frame::Number(1),
+            (b"CLIENT", [b"SETNAME", name]) => {
+                if let Some(session) = self.sessions.get_mut(&id) {
+                    session.name = name.to_vec();
+                }
+                Frame::Simple("OK")
+            }
+            (b"CLIENT", [b"SETINFO", _, _]) => Frame::Simple("OK"),
+            (b"CLIENT", [b"LIST"]) => bulk(self.list(|_, _| true)),
+            (b"CLIENT", [b"LIST", b"TYPE", b"pubsub"]) => {
+                bulk(self.list(|_, session| session.is_subscribed()))
+            }
+            (b"CLIENT", [b"LIST", b"ID", ids @ ..]) => {
+                bulk(self.list(|id, _| ids.contains(&id.to_string().as_bytes())))
+            }
+            (b"CLIENT", [b"KILL", b"ID", client]) => self.kill(client, |_| true),
+            (b"CLIENT", [b"KILL", b"ID", client, b"TYPE", b"pubsub"]) => {
+                self.kill(client, Session::is_subscribed)
+            }
+            (b"INFO", _) => bulk(format!("connected_clients:{}\r\n", self.sessions.len())),
+            // The server has no settings, and every client may do everything.
+            (b"CONFIG", [b"GET", _]) => Frame::Map(Vec::new()),
+            (b"ACL", [b"DRYRUN", ..]) => Frame::Simple("OK"),
+            _ => Frame::Error("ERR unknown command or arguments for a memory server"),
+        }
+    }
+
+    fn subscribe(&mut self, id: u64, channels: &[&[u8]]) {
+        for channel in channels {
+            let Some(session) = self.sessions.get_mut(&id) else {
+                return;
+            };
+            session.channels.insert(channel.to_vec());
+            let count = session.channels.len();
+            self.channels.entry(channel.to_vec()).or_default().insert(id);
+            self.write(
+                id,
+                &Frame::Push(vec![bulk("subscribe"), bulk(*channel), Frame::Number(count)]),
+            );
+        }
+    }
+
+    fn unsubscribe(&mut self, id: u64, channels: &[&[u8]]) {
+        if self.sessions.get(&id).is_some_and(|session| session.channels.is_empty()) {
+            // Valkey 8.0 refuses `UNSUBSCRIBE` on a connection without subscriptions. Refusing it here too makes tests fail if
+            // the library ever sends one.
+            return self.write(id, &Frame::Error("NOSUB the connection has no subscriptions"));
+        }
+        for channel in channels {
+            let Some(session) = self.sessions.get_mut(&id) else {
+                return;
+            };
+            session.channels.remove(*channel);
+            let count = session.channels.len();
+            self.unlist(id, channel);
+            self.write(
+                id,
+                &Frame::Push(vec![bulk("unsubscribe"), bulk(*channel), Frame::Number(count)]),
+            );
+        }
+    }
+
+    /// Returns how many subscribers received the message.
+    fn publish(&mut self, channel: &[u8], payload: &[u8]) -> usize {
+        let subscribers = self.channels.get(channel).cloned().unwrap_or_default();
+        let message = Frame::Push(vec![bulk("message"), bulk(channel), bulk(payload)]);
+        for subscriber in &subscribers {
+            self.write(*subscriber, &message);
+        }
+        subscribers.len()
+    }
+
+    fn followers(&self, channel: &[u8]) -> usize {
+        self.channels.get(channel).map_or(0, |all| all.len())
+    }
+
+    fn count(&self, channels: &[&[u8]]) -> Frame {
+        let pair = |channel: &&[u8]| [bulk(*channel), Frame::Number(self.followers(channel))];
+        Frame::List(channels.iter().flat_map(pair).collect())
+    }
+
+    /// Lists connections in the format of `CLIENT LIST`.
+    fn list(&self, which: impl Fn(u64, &Session) -> bool) -> String {
+        let listed = self.sessions.iter().filter(|(id, session)| which(**id, session));
+        let line = |(id, session): (&u64, &Session)| {
+            let name = String::from_utf8_lossy(&session.name);
+            format!("id={id} name={name} sub={}\n", session.channels.len())
+        };
+        listed.map(line).collect()
+    }
+
+    fn kill(&mut self, client: &[u8], which: impl Fn(&Session) -> bool) -> Frame {
+        let id = std::str::from_utf8(client).ok().and_then(|id| id.parse().ok());
+        let session = id.and_then(|id| Some((id, self.sessions.get(&id)?)));
+        match session {
+            Some((id, session)) if which(session) => {
+                self.remove(id);
+                Frame::Number(1)
+            }
+            _ => Frame::Number(0),
+        }
+    }
+}
+
+impl ScriptHost for State {
+    fn subscribers(&self, channel: &[u8]) -> u64 {
+        self.followers(channel) as u64
+    }
+
+    fn send(&mut self, channel: &[u8], payload: &[u8]) {
+        self.publish(channel, payload);
+    }
+
+    fn draw(&mut self, key: &[u8]) -> u64 {
+        let counter = self.counters.entry(key.to_vec()).or_default();
+        *counter += 1;
+        *counter as u64
+    }
 }
 
 impl Session {
-    pub(super) fn is_subscribed(&self) -> bool {
+    fn is_subscribed(&self) -> bool {
         !self.channels.is_empty()
     }
 
@@ -133,4 +317,20 @@ impl Session {
         self.out.drain(..sent);
         Ok(())
     }
+}
+
+fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+fn hello(id: u64) -> Frame {
+    Frame::Map(vec![
+        ("server", bulk("memory")),
+        ("version", bulk(env!("CARGO_PKG_VERSION"))),
+        ("proto", Frame::Number(3)),
+        ("id", Frame::Number(id as usize)),
+        ("mode", bulk("standalone")),
+        ("role", bulk("master")),
+        ("modules", Frame::List(Vec::new())),
+    ])
 }

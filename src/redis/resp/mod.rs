@@ -29,7 +29,6 @@ mod period;
 pub(crate) mod refusal;
 mod reservations;
 pub(crate) mod rule;
-mod script;
 pub(crate) mod writer;
 
 pub(crate) use answer::{Answer, ListedEntry, Reply, field, text_of};

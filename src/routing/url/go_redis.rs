@@ -225,7 +225,7 @@ mod tests {
     use super::super::tests::{reads, refuses};
     use crate::base::error::Status;
     use crate::base::options::ClientOptions;
-    use crate::routing::target::{Target, Topology};
+    use crate::routing::target::Target;
 
     #[test]
     fn urls_of_go_redis_are_read() {
@@ -311,7 +311,7 @@ mod tests {
             let url = format!("redis://{login}a:1?master_name=m&addr=b:2&password=other");
             let target = Target::parse(&url, &ClientOptions::new()).unwrap();
             assert_eq!(target.access.login.get().password.as_deref(), Some("other"));
-            let Topology::Sentinel(sentinels) = &target.topology else { panic!("{url}") };
+            let Some(sentinels) = target.sentinels() else { panic!("{url}") };
             for sentinel in sentinels.sentinels() {
                 assert_eq!(sentinel.access.login.get().user.as_deref(), user, "{url}");
                 assert_eq!(sentinel.access.login.get().password.as_deref(), password, "{url}");
