@@ -8,6 +8,8 @@ mod crowd;
 mod dice;
 mod faults;
 mod figures;
+#[path = "../../tests/support/listener.rs"]
+mod listener;
 #[path = "../../tests/support/meter.rs"]
 mod meter;
 mod own;
@@ -15,8 +17,6 @@ mod pages;
 mod postgres;
 mod process;
 mod proxy;
-#[allow(dead_code)]
-#[path = "../../tests/support/relay.rs"]
 mod relay;
 mod report;
 mod work;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::checker::Checker;
-use crate::proxy::Proxy;
 use crate::support::dice::Dice;
+use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::{Server, signal, wait_until};
 use crate::worker::{NAME, SESSION_TIMEOUT, spawn};
 
@@ -59,7 +59,7 @@ impl Chaos {
 
     fn spawn(&mut self, number: usize) -> Child {
         let url = match (number % 3, Self::path_of(number)) {
-            (_, Some(proxy)) => self.proxies[proxy].url.clone(),
+            (_, Some(proxy)) => self.proxies[proxy].url(),
             (0, None) => self.server.url(),
             _ => self.server.tcp_url(),
         };
@@ -137,7 +137,7 @@ impl Chaos {
             self.checker.set_stalled(number, silent);
             self.checker.set_staying(number, silent);
         }
-        self.proxies[proxy].set_silent(silent);
+        self.proxies[proxy].hold_back(if silent { BOTH_WAYS } else { &[] });
     }
 
     /// Takes back a planned repair. Returns `false` if there was none.

@@ -16,7 +16,6 @@
 //! * [`excuses`]: says which faults are such a reason.
 //! * [`faults`]: injects the faults.
 //! * [`failovers`]: replaces the master under processes with `reconnect`. Only `./dev soak chaos` runs it.
-//! * [`proxy`]: a network path that can be cut or silenced.
 
 #[path = "../support/mod.rs"]
 mod support;
@@ -25,7 +24,6 @@ mod checker;
 mod excuses;
 mod failovers;
 mod faults;
-mod proxy;
 mod worker;
 
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! No run skips its job because of an attempt that has never held the lock.
 
-use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -9,9 +8,10 @@ use crate::portalock;
 use crate::process::{LONG, Running};
 use crate::signals::is_stopped;
 use crate::support::locks::lone_lock;
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::settled;
 use crate::support::timing::at_most;
-use crate::support::{Server, die_with_parent, relay, wait_until};
+use crate::support::{Server, die_with_parent, wait_until};
 
 /// A lock, a reader, a semaphore and a set. Each waits at the lock `job`.
 const KINDS: [&str; 4] = ["job", "--shared job", "--permits 1 job", "--with other job"];
@@ -26,12 +26,10 @@ fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
     for kind in KINDS {
         let server = Server::start();
         // From afar, the waiter's answer comes before the verdict on a claim that has to be repeated.
-        let far = relay::listen("127.0.0.1", server.port(), |near, far| {
-            relay::forward(&far, &near, |bytes, to| to.write_all(bytes));
-            relay::forward(&near, &far, |bytes, to| {
+        let far = Proxy::editing(server.port(), |piece| {
+            if piece.is_request() {
                 std::thread::sleep(Duration::from_millis(30));
-                to.write_all(bytes)
-            });
+            }
         });
         let run = |port: u16, words: &str| {
             let url = format!("redis://127.0.0.1:{port}?fixed_server=yes");
@@ -43,7 +41,7 @@ fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
         let waiter = run(server.port(), kind.trim_start_matches("--shared "));
         waiter.await_err("pauses");
         assert!(wait_until(LONG, || server.members("job") == 1));
-        let mut single = run(far, &format!("-n -E 0 {kind}"));
+        let mut single = run(far.port(), &format!("-n -E 0 {kind}"));
         single.await_err("pauses");
         assert!(!wait_until(Duration::from_millis(1_500), || single.is_over()), "{kind}");
     }
@@ -53,37 +51,32 @@ fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
 fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
     for is_signalled in [false, true] {
         let server = settled();
-        let (sender, connections) = std::sync::mpsc::channel();
-        let mut is_first = true;
-        let port = relay::listen("127.0.0.1", server.port(), move |near, far| {
-            let is_faulty = std::mem::take(&mut is_first);
-            if !is_faulty {
-                // A run that does not wait has ended by then.
-                std::thread::sleep(Duration::from_millis(100));
-            }
-            let mut is_cut = false;
-            relay::forward(&far, &near, move |bytes, to| {
-                is_cut |= is_faulty && String::from_utf8_lossy(bytes).contains("kept");
-                if is_cut { Ok(()) } else { to.write_all(bytes) }
-            });
-            relay::forward(&near, &far, move |bytes, to| {
-                if is_faulty && String::from_utf8_lossy(bytes).contains("HDEL") {
-                    return Err(std::io::ErrorKind::ConnectionReset.into());
+        let (sender, first_connection) = std::sync::mpsc::channel();
+        let (mut is_new, mut is_cut) = (true, false);
+        let proxy = Proxy::editing(server.port(), move |piece| {
+            if piece.connection > 0 {
+                if piece.is_request() && std::mem::take(&mut is_new) {
+                    // A run that does not wait has ended by then.
+                    std::thread::sleep(Duration::from_millis(100));
                 }
-                to.write_all(bytes)
-            });
-            let _ = sender.send(near);
+            } else if piece.is_reply() {
+                let _ = sender.send(piece.to.try_clone().unwrap());
+                is_cut |= piece.has("kept");
+            } else if piece.has("HDEL") {
+                is_cut = true;
+                piece.is_last = true;
+            }
+            if is_cut {
+                piece.bytes.clear();
+            }
         });
-        let run = start(
-            &server,
-            &format!("--url redis://127.0.0.1:{port} run --reconnect -n job echo ran"),
-        );
+        let run = start(&server, &format!("--url {} run --reconnect -n job echo ran", proxy.url()));
         let is_reserved = || server.run::<bool>(&["EXISTS", "job-lock-hold"]);
         assert!(wait_until(LONG, is_reserved));
         if is_signalled {
             run.signal(libc::SIGTERM);
         } else {
-            connections.recv().unwrap().shutdown(std::net::Shutdown::Both).unwrap();
+            first_connection.recv().unwrap().shutdown(std::net::Shutdown::Both).unwrap();
         }
         let ended = run.wait();
         assert!(ended.code() != 0 && ended.out.is_empty() && !is_reserved(), "{ended:?}");

@@ -1,15 +1,12 @@
 //! The lock that `portalock doctor` takes, contends for, and hands over.
 
-use std::io::Write;
-use std::net::TcpStream;
-
 use serde_json::Value;
 
 use crate::process::Program;
 use crate::support::Server;
 use crate::support::locks::{client, lone_lock, wait};
 use crate::support::process::LONG;
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::Proxy;
 
 fn doctor(url: &str, words: &[&str]) -> (i32, Value) {
     let program = Program::new(env!("CARGO_BIN_EXE_portalock"));
@@ -45,14 +42,12 @@ fn the_trial_fits_the_documented_rules_and_disturbs_nothing() {
 #[test]
 fn a_trial_without_an_answer_is_no_finding() {
     let server = Server::start();
-    let port = listen("127.0.0.1", server.port(), |near, far| {
-        forward(&near, &far, |bytes, to| {
-            let is_of_trial = String::from_utf8_lossy(bytes).contains("-lock-hold-doctor-");
-            if is_of_trial { Ok(()) } else { to.write_all(bytes) }
-        });
-        forward(&far, &near, |bytes, to| to.write_all(bytes));
+    let proxy = Proxy::editing(server.port(), |piece| {
+        if piece.is_request() && piece.has("-lock-hold-doctor-") {
+            piece.bytes.clear();
+        }
     });
-    let (code, said) = doctor(&format!("redis://127.0.0.1:{port}"), &["--timeout", "3"]);
+    let (code, said) = doctor(&proxy.url(), &["--timeout", "3"]);
     assert!(said["trial"] == "skipped" && !has_finding(&said, "trial"), "{said}");
     assert_eq!(code == 0, said["severity"] == "fine", "{said}");
 }
@@ -61,16 +56,9 @@ fn a_trial_without_an_answer_is_no_finding() {
 fn a_balancer_in_front_of_two_masters_is_a_danger() {
     needs!(Resp3);
     let (one, other) = (Server::start(), Server::start());
-    let (other_port, mut takes_other) = (other.port(), false);
-    let port = listen("127.0.0.1", one.port(), move |near, mut far| {
-        takes_other = !takes_other;
-        if takes_other {
-            far = TcpStream::connect(("127.0.0.1", other_port)).unwrap();
-        }
-        forward(&near, &far, |bytes, to| to.write_all(bytes));
-        forward(&far, &near, |bytes, to| to.write_all(bytes));
-    });
-    let (code, said) = doctor(&format!("redis://127.0.0.1:{port}"), &["--timeout", "30"]);
+    let mut ports = [other.port(), one.port()].into_iter().cycle();
+    let balancer = Proxy::routing(move || ports.next().unwrap());
+    let (code, said) = doctor(&balancer.url(), &["--timeout", "30"]);
     assert!(code == 3 && has_finding(&said, "trial"), "{said}");
 }
 

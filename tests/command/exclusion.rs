@@ -7,7 +7,8 @@ use crate::portalock;
 use crate::process::{LONG, Running, await_end};
 use crate::pty::Pty;
 use crate::signals::is_stopped;
-use crate::support::network::{BOTH_WAYS, Network, SILENCES};
+use crate::support::network::Network;
+use crate::support::proxy::{BOTH_WAYS, SILENCES};
 use crate::support::{Server, is_alive, signal, stop, wait_until};
 use crate::terminal::shell;
 

@@ -1,12 +1,12 @@
 //! `--hold-at-least` when the server cannot show a period, loses it, or stores one whose job does not start.
 
-use std::io::Write;
 use std::sync::{Arc, Mutex};
 
 use crate::portalock;
 use crate::process::{Ended, LONG, Running, await_end};
 use crate::support::locks::lone_lock;
-use crate::support::{Server, field, relay, signal, wait_until};
+use crate::support::proxy::Proxy;
+use crate::support::{Server, field, signal, wait_until};
 
 /// Starts the line that `choosing.md` has for cron.
 fn cron(server: &Server, patience: &[&str]) -> Running {
@@ -47,20 +47,16 @@ fn storing(server: &Server) -> Running {
     // An earlier pause would hold up the test message of the new connection.
     let admin = Arc::new(Mutex::new(Some(server.connection())));
     let unused = admin.clone();
-    let port = relay::listen("127.0.0.1", server.port(), move |near, far| {
-        let admin = admin.clone();
-        relay::forward(&far, &near, |bytes, to| to.write_all(bytes));
-        relay::forward(&near, &far, move |bytes, to| {
-            // Only the script that stores a period has this command.
-            if String::from_utf8_lossy(bytes).contains("hset")
-                && let Some(mut admin) = admin.lock().unwrap().take()
-            {
-                redis::cmd("CLIENT").arg(&["PAUSE", "60000", "WRITE"]).exec(&mut admin).unwrap();
-            }
-            to.write_all(bytes)
-        });
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        // Only the script that stores a period has this command.
+        if piece.is_request()
+            && piece.has("hset")
+            && let Some(mut admin) = admin.lock().unwrap().take()
+        {
+            redis::cmd("CLIENT").arg(&["PAUSE", "60000", "WRITE"]).exec(&mut admin).unwrap();
+        }
     });
-    let run = cron(server, &["-n", "--url", &format!("redis://127.0.0.1:{port}")]);
+    let run = cron(server, &["-n", "--url", &proxy.url()]);
     assert!(wait_until(LONG, || unused.lock().unwrap().is_none()));
     let is_paused_script =
         |line: &String| line.contains("cmd=eval") && field(line, "flags").contains('b');
@@ -77,7 +73,7 @@ fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
     server.run::<()>(&["CLIENT", "UNPAUSE"]);
     assert!(wait_until(LONG, || server.run(&["EXISTS", "report-lock-hold"])));
     assert!(server.kill_client(&server.member("report").unwrap()));
-    // The end of the connection has to pass the server's I/O threads and the relay.
+    // The end of the connection has to pass the server's I/O threads and the proxy.
     std::thread::sleep(std::time::Duration::from_millis(500));
     first.signal(libc::SIGCONT);
     let ended = first.wait();

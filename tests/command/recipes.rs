@@ -10,8 +10,7 @@ use serde_json::Value;
 use crate::portalock;
 use crate::process::{LONG, Program, Running};
 use crate::support::cut_off::Topology;
-use crate::support::network::BOTH_WAYS;
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::{Server, wait_until};
 
 /// The jobs write into a journal when they take and leave a thing. The judge replays it.
@@ -316,14 +315,12 @@ fn options_that_contradict_each_other_are_refused() {
 #[test]
 fn a_run_gets_free_permits_from_a_distant_server_with_resp2() {
     let server = Server::start();
-    let port = listen("127.0.0.1", server.port(), |near, far| {
-        forward(&near, &far, |bytes, to| {
+    let proxy = Proxy::editing(server.port(), |piece| {
+        if piece.is_request() {
             std::thread::sleep(Duration::from_millis(200));
-            to.write_all(bytes)
-        });
-        forward(&far, &near, |bytes, to| to.write_all(bytes));
+        }
     });
-    let url = format!("redis://127.0.0.1:{port}?protocol=resp2");
+    let url = format!("{}?protocol=resp2", proxy.url());
     let words =
         ["run", "--url", &url, "-n", "--permits", "4", "--take", "3", "jobs", "echo", "ran"];
     let ended = portalock(&server).args(&words).run();

@@ -1,13 +1,12 @@
 //! URLs that lead to a replica, to an untested server, or to another database than the other members use.
 
-use std::io::Write;
-
 use serde_json::Value;
 
 use crate::portalock;
 use crate::process::{LONG, Program, Running};
 use crate::support::features::{Feature, has, known_rules};
-use crate::support::{Server, relay, wait_until};
+use crate::support::proxy::Proxy;
+use crate::support::{Server, wait_until};
 
 fn at(server: &Server, port: u16, database: u8) -> Program {
     let mut program = portalock(server);
@@ -71,14 +70,12 @@ fn a_replica_does_not_call_a_held_lock_free() {
 fn an_untested_server_is_reported_once() {
     needs!(Hello);
     let server = Server::start();
-    let port = relay::listen("127.0.0.1", server.port(), |near, far| {
-        relay::forward(&near, &far, |bytes, to| to.write_all(bytes));
-        relay::forward(&far, &near, |bytes, to| {
-            let text = String::from_utf8_lossy(bytes);
-            to.write_all(text.replace("$7\r\nversion", "$14\r\ngarnet_version").as_bytes())
-        });
+    let proxy = Proxy::editing(server.port(), |piece| {
+        if piece.is_reply() {
+            piece.replace("$7\r\nversion", "$14\r\ngarnet_version");
+        }
     });
-    let ended = at(&server, port, 0).args(&["holders", "x", "y"]).run();
+    let ended = at(&server, proxy.port(), 0).args(&["holders", "x", "y"]).run();
     assert_eq!((ended.code(), ended.err.matches("untested").count()), (0, 1), "{}", ended.err);
 }
 

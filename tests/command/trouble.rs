@@ -1,12 +1,12 @@
 //! Servers that fail or are silent, and wrong command lines.
 
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::portalock;
 use crate::process::{LONG, Program};
+use crate::support::fake::{Fake, swallow};
 use crate::support::timing::at_most;
 use crate::support::{Server, stop, wait_until};
 
@@ -79,28 +79,21 @@ fn a_silent_server_or_holder_does_not_extend_the_timeout() {
 /// A server that closes the first connection and is silent on the others. Returns its URL and the number of
 /// connections.
 fn mute_server() -> (String, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("redis://{}", listener.local_addr().unwrap());
     let count = Arc::new(AtomicUsize::new(0));
     let own = count.clone();
-    std::thread::spawn(move || {
-        let mut kept = Vec::new();
-        for stream in listener.incoming() {
-            if own.fetch_add(1, Ordering::SeqCst) > 0 {
-                kept.push(stream);
-            }
+    let fake = Fake::talking(move |stream| {
+        if own.fetch_add(1, Ordering::SeqCst) > 0 {
+            swallow(stream);
         }
     });
-    (url, count)
+    (format!("redis://{}", fake.address), count)
 }
 
 /// A server that expects TLS does so when it reads a plain greeting.
 #[test]
 fn a_server_that_hangs_up_before_the_login_ends_a_run() {
     let server = Server::start();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("redis://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || listener.incoming().for_each(drop));
+    let url = format!("redis://{}", Fake::talking(drop).address);
     let ended = portalock(&server).args(&["--url", &url, "run", "x", "true"]).run();
     assert_eq!(ended.code(), 69, "{ended:?}");
     assert_eq!(ended.err.lines().count(), 1, "{ended:?}");

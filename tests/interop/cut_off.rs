@@ -9,7 +9,7 @@ use crate::peers::Version::{V4_0_0, V4_4_2, V4_5_0};
 use crate::support::Server;
 use crate::support::cut_off::{GRACE, Held, PAUSE, Topology, pairs, side_by_side};
 use crate::support::locks::lone_lock;
-use crate::support::network::{BOTH_WAYS, SILENCES};
+use crate::support::proxy::{BOTH_WAYS, SILENCES};
 use crate::{LONG, ms};
 
 #[test]

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use portalock::{Client, ClientOptions, LockOptions, Wait};
 
-use crate::support::network::{BOTH_WAYS, Network};
+use crate::support::network::Network;
 use crate::support::program::{Program, await_line, remove_test_variables, root};
+use crate::support::proxy::BOTH_WAYS;
 use crate::support::timing::at_most;
 use crate::support::{Server, die_with_parent, signal, wait_until};
 

@@ -1,7 +1,8 @@
 //! Captures the hand-over of `docs/internals/hand-over.md` again: the traffic between two members and a real
 //! server, and the order in which the server runs the commands.
 
-use crate::hand_over::{Direction, Recording, named_channels, record};
+use crate::hand_over::{Recording, named_channels, record};
+use crate::support::proxy::Direction;
 
 const PAGE: &str = include_str!("../../docs/internals/hand-over.md");
 
@@ -47,7 +48,7 @@ fn frames(pieces: &[(Direction, Vec<u8>)]) -> Vec<String> {
     for (way, bytes) in pieces {
         let (buffer, sign) = match way {
             Direction::ToServer => (&mut open[0], '>'),
-            Direction::ToMember => (&mut open[1], '<'),
+            Direction::ToClient => (&mut open[1], '<'),
         };
         buffer.extend(bytes);
         while let Some((text, rest)) = value(buffer) {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use portalock::protocol::{HoldTimeouts, drift_in};
 use portalock::{Client, ClientOptions, Lock, LockOptions, Status};
 
-use crate::proxy::{Delay, Proxy};
+use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -97,7 +97,7 @@ fn a_cut_off_holder_learns_its_loss_before_the_next_grant() {
             let waiting = scope.spawn(|| next.acquire(wait(20_000)).map(|()| Instant::now()));
             server.await_waiters("jobs", 1);
             std::thread::sleep(ms(300 + phase));
-            proxy.fall_silent();
+            proxy.swallow(BOTH_WAYS);
             holder.await_line("lost", LONG);
             let told = Instant::now();
             let passed = waiting.join().unwrap().unwrap();
@@ -110,8 +110,7 @@ fn a_cut_off_holder_learns_its_loss_before_the_next_grant() {
 fn round_trips_above_the_unavailable_timeout_cost_no_lock() {
     for unavailable in [100, 1_000] {
         let server = Server::start();
-        let delay = Delay { least: ms(100), most: ms(100) };
-        let proxies = [delay; 2].map(|delay| Proxy::delaying(server.port(), delay));
+        let proxies = [(); 2].map(|()| Proxy::far(server.port(), ms(200)));
         // Health checks are off, because they would miss their deadline on this path.
         let unchecked = |proxy: &Proxy| {
             let mut options = LockOptions::new();

@@ -13,7 +13,7 @@ use crate::support::cut_off::{
     GRACE, Held, Kind, PAUSE, SESSION_TIMEOUT, Topology, granted, pairs, side_by_side,
 };
 use crate::support::netns::Cable;
-use crate::support::network::{BOTH_WAYS, SILENCES};
+use crate::support::proxy::{BOTH_WAYS, SILENCES};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, lone_lock, ms, sharing_client, wait};

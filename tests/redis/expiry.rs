@@ -1,6 +1,6 @@
 //! No key that should expire is ever without an expiry: not between two commands, and not after half a script.
 
-use std::io::Write;
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
@@ -8,7 +8,8 @@ use portalock::{Mode, Wait};
 use redis::{Connection, Value};
 
 use crate::support::crowd::Crowd;
-use crate::support::{Server, reconnect, relay};
+use crate::support::proxy::Proxy;
+use crate::support::{Server, reconnect};
 use crate::{LONG, client, lone_lock, ms, sharing_client};
 
 /// The keys without an expiry, except the clocks of masters, which have to stay.
@@ -23,19 +24,15 @@ fn leaked(connection: &mut Connection) -> Vec<String> {
 
 /// Returns what the clients of `work` send to a server, for each connection.
 fn record(server: &Server, work: impl FnOnce(&str)) -> Vec<Vec<u8>> {
-    let streams = Arc::new(Mutex::new(Vec::<Vec<u8>>::new()));
+    let streams = Arc::new(Mutex::new(BTreeMap::<usize, Vec<u8>>::new()));
     let shared = streams.clone();
-    let port = relay::listen("127.0.0.1", server.port(), move |near, far| {
-        let (streams, at) = (shared.clone(), shared.lock().unwrap().len());
-        streams.lock().unwrap().push(Vec::new());
-        relay::forward(&near, &far, move |bytes, to| {
-            streams.lock().unwrap()[at].extend(bytes);
-            to.write_all(bytes)
-        });
-        relay::forward(&far, &near, |bytes, to| to.write_all(bytes));
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() {
+            shared.lock().unwrap().entry(piece.connection).or_default().extend(&piece.bytes);
+        }
     });
-    work(&format!("redis://127.0.0.1:{port}"));
-    streams.lock().unwrap().clone()
+    work(&proxy.url());
+    streams.lock().unwrap().values().cloned().collect()
 }
 
 /// A server ignores half a command. So a look after each command covers a death at any byte.

@@ -10,7 +10,8 @@ use portalock::{Client, Lock, LockOptions, Wait};
 
 use crate::support::cut_off::{Topology, side_by_side};
 use crate::support::locks::census;
-use crate::support::network::{BOTH_WAYS, Direction, Network};
+use crate::support::network::Network;
+use crate::support::proxy::{BOTH_WAYS, Direction};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, ms, sharing_client};
 

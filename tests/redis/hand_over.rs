@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::{Direction, Proxy};
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms};
 
@@ -21,13 +21,6 @@ const NEVER: Duration = Duration::from_secs(3_600);
 const PONG: &str = r#""state":"held""#;
 const LEFT: &str = r#""event":"left""#;
 const END: &str = "the end";
-
-/// The direction of a piece of traffic.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Direction {
-    ToServer,
-    ToMember,
-}
 
 /// What a member has sent and received, in its order.
 pub type Pieces = Vec<(Direction, Vec<u8>)>;
@@ -60,7 +53,7 @@ struct Traffic {
 
 /// A proxy for one connection.
 struct Tap {
-    port: u16,
+    url: String,
     traffic: Arc<Mutex<Traffic>>,
 }
 
@@ -69,17 +62,16 @@ impl Tap {
     fn before(server: &Server, gate: fn(&[u8]) -> Gate) -> Self {
         let traffic = Arc::<Mutex<Traffic>>::default();
         let own = traffic.clone();
-        let port = listen("127.0.0.1", server.port(), move |near, far| {
-            let (up, down) = (own.clone(), own.clone());
-            forward(&near, &far, move |bytes, to| {
-                let mut traffic = up.lock().unwrap();
-                traffic.gate = gate(bytes);
-                traffic.pieces.push((Direction::ToServer, bytes.to_vec()));
-                to.write_all(bytes)
-            });
-            forward(&far, &near, move |bytes, to| to.write_all(&down.lock().unwrap().pass(bytes)));
+        let proxy = Proxy::editing(server.port(), move |piece| {
+            let mut traffic = own.lock().unwrap();
+            if piece.is_request() {
+                traffic.gate = gate(&piece.bytes);
+                traffic.pieces.push((Direction::ToServer, piece.bytes.clone()));
+            } else {
+                piece.bytes = traffic.pass(&piece.bytes);
+            }
         });
-        Self { port, traffic }
+        Self { url: proxy.url(), traffic }
     }
 
     fn traffic(&self) -> MutexGuard<'_, Traffic> {
@@ -89,7 +81,7 @@ impl Tap {
     fn await_last(&self, end: &str) {
         let has_come = || {
             let is_it = |(way, bytes): &(Direction, Vec<u8>)| {
-                *way == Direction::ToMember && bytes.ends_with(end.as_bytes())
+                *way == Direction::ToClient && bytes.ends_with(end.as_bytes())
             };
             self.traffic().pieces.last().is_some_and(is_it)
         };
@@ -101,8 +93,7 @@ impl Tap {
         client.connect_timeout(NEVER).unwrap();
         lock.session_timeout(NEVER).unwrap().unavailable_timeout(NEVER).unwrap();
         lock.health_check_interval(NEVER).unwrap();
-        let url = format!("redis://127.0.0.1:{}", self.port);
-        Client::new(&url, client).unwrap().lock("jobs", lock).unwrap()
+        Client::new(&self.url, client).unwrap().lock("jobs", lock).unwrap()
     }
 }
 
@@ -116,7 +107,7 @@ impl Traffic {
             _ => {}
         }
         self.gate = Gate::Open;
-        self.pieces.push((Direction::ToMember, self.kept.clone()));
+        self.pieces.push((Direction::ToClient, self.kept.clone()));
         std::mem::take(&mut self.kept)
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{LossReason, Status, Wait};
 
-use crate::proxy::Proxy;
+use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::timing::{at_most, is_exact};
 use crate::support::{Server, wait_until};
 use crate::{LONG, checked_lock, ms, patient_checked_lock, soon};
@@ -20,7 +20,7 @@ fn check_report(interval: u64) {
     lock.acquire(Wait::Default).unwrap();
     std::thread::sleep(ms(interval * 2));
     assert!(lock.is_held());
-    proxy.fall_silent();
+    proxy.swallow(BOTH_WAYS);
     let begun = Instant::now();
     let (reason, told) = losses.recv_timeout(LONG).unwrap();
     let deadline = interval.min(1_000);

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
-use crate::support::nowhere::UNKNOWN_HOST;
+use crate::support::fake::Fake;
+use crate::support::nowhere::{UNKNOWN_HOST, unanswered_port};
 use crate::support::timing::at_most;
 use crate::support::{Server, field, wait_until};
-use crate::unusable::{serve, swallow, unanswered_port};
 use crate::{LONG, lone_lock, ms, soon, status, wait};
 
 /// The longest time from the cancel or close to the end of the acquire.
@@ -33,8 +33,8 @@ fn end(lock: &Lock, under_way: impl Fn() -> bool, pause: u64, how: impl Fn(&Lock
 /// URLs that keep an acquire busy without end.
 fn useless_urls() -> Vec<(&'static str, String)> {
     vec![
-        ("a server that never answers", serve(swallow)),
-        ("a server that closes at once", serve(drop)),
+        ("a server that never answers", Fake::silent().url()),
+        ("a server that closes at once", Fake::talking(drop).url()),
         ("a missing socket", "unix:///nowhere/redis.sock".into()),
         ("an address that leads nowhere", unanswered_port()),
         ("a host that does not exist", format!("redis://{UNKNOWN_HOST}")),

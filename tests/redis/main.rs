@@ -51,7 +51,6 @@ mod pauses;
 mod period;
 mod period_costs;
 mod pool_size;
-mod proxy;
 mod readers;
 mod reaping;
 mod recipes;

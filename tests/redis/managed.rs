@@ -1,6 +1,6 @@
 //! The properties of managed servers that `docs/servers.md` lists.
 
-use std::io::Write;
+use std::collections::HashMap;
 use std::net::Shutdown;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use portalock::{LossReason, Status};
 use crate::support::features::{Feature, has, is_finding_of_version, known_rules};
 use crate::support::locks::{problems, watch};
 use crate::support::netns::Cable;
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::Proxy;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{
@@ -64,41 +64,32 @@ fn locks_work_without_the_commands_that_providers_deny() {
     assert!(found.iter().all(is_expected), "{found:?}");
 }
 
-/// A proxy that ends connections after some time without data, as a load balancer does.
-struct IdleLimit {
-    url: String,
-}
-
-impl IdleLimit {
-    fn before(server: &Server, idle_limit: Duration) -> Self {
-        let port = listen("127.0.0.1", server.port(), move |near, far| {
-            let last = Arc::new(Mutex::new(Instant::now()));
-            for (from, to) in [(&near, &far), (&far, &near)] {
-                let last = last.clone();
-                forward(from, to, move |bytes, to| {
-                    *last.lock().unwrap() = Instant::now();
-                    to.write_all(bytes)
-                });
-            }
+/// Returns the URL of a proxy that ends connections after some time without data, as a load balancer does.
+fn with_idle_limit(server: &Server, limit: Duration) -> String {
+    let latest = Arc::<Mutex<HashMap<usize, Instant>>>::default();
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        let connection = piece.connection;
+        let is_new = latest.lock().unwrap().insert(connection, Instant::now()).is_none();
+        if is_new {
+            let (latest, end) = (latest.clone(), piece.to.try_clone().unwrap());
             std::thread::spawn(move || {
-                let left = || idle_limit.checked_sub(last.lock().unwrap().elapsed());
+                let left = || limit.checked_sub(latest.lock().unwrap()[&connection].elapsed());
                 while let Some(left) = left() {
                     std::thread::sleep(left);
                 }
-                let _ = near.shutdown(Shutdown::Both);
-                let _ = far.shutdown(Shutdown::Both);
+                let _ = end.shutdown(Shutdown::Both);
             });
-        });
-        Self { url: format!("redis://127.0.0.1:{port}") }
-    }
+        }
+    });
+    proxy.url()
 }
 
 #[test]
 fn health_checks_keep_a_lock_where_idle_connections_end() {
     let server = Server::start();
-    let path = IdleLimit::before(&server, ms(1_500));
-    let often = patient_checked_lock(&path.url, "often", 500);
-    let seldom = checked_lock(&path.url, "seldom", 60_000);
+    let url = with_idle_limit(&server, ms(1_500));
+    let often = patient_checked_lock(&url, "often", 500);
+    let seldom = checked_lock(&url, "seldom", 60_000);
     let losses = watch(&seldom);
     let begun = Instant::now();
     often.acquire(wait(5_000)).unwrap();
@@ -109,7 +100,7 @@ fn health_checks_keep_a_lock_where_idle_connections_end() {
     assert_eq!(status(seldom.release()), Status::Lost);
     seldom.acquire(wait(5_000)).unwrap();
     // A holder with health checks and a waiter keep their connections for longer than the limit.
-    let waiter = lone_lock(&path.url, "often");
+    let waiter = lone_lock(&url, "often");
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| waiter.acquire(wait(20_000)));
         server.await_waiters("often", 1);
@@ -121,7 +112,7 @@ fn health_checks_keep_a_lock_where_idle_connections_end() {
         waiting.join().unwrap().unwrap();
     });
     // The client replaces pooled connections that were ended, without an error.
-    let client = client(&path.url);
+    let client = client(&url);
     let pooled = lock(&client, "pooled");
     pooled.acquire(wait(5_000)).unwrap();
     pooled.release_wait(LONG).unwrap();

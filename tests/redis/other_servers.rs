@@ -1,31 +1,24 @@
-//! Dragonfly, Garnet, KeyDB and Kvrocks. A relay in front of a real server imitates where they differ.
-
-use std::io::Write;
+//! Dragonfly, Garnet, KeyDB and Kvrocks. A proxy in front of a real server imitates where they differ.
 
 use portalock::{Severity, Status, Wait};
 
 use crate::support::locks::problems;
+use crate::support::proxy::Proxy;
 use crate::support::worker::Worker;
-use crate::support::{Server, relay, stop};
+use crate::support::{Server, stop};
 use crate::{LONG, client, failure, lone_lock, status};
 
-/// A text, and what the relay makes of it.
+/// A text, and what the proxy makes of it.
 type Change = (String, String);
 
-/// Starts a relay that changes commands and replies, and returns its URL.
+/// Starts a proxy that changes commands and replies, and returns its URL.
 fn imitate(server: &Server, commands: Vec<Change>, replies: Vec<Change>) -> String {
-    let port = relay::listen("127.0.0.1", server.port(), move |near, far| {
-        for (from, to, changes) in [(&near, &far, commands.clone()), (&far, &near, replies.clone())]
-        {
-            relay::forward(from, to, move |bytes, to| {
-                let text = String::from_utf8_lossy(bytes).into_owned();
-                to.write_all(
-                    changes.iter().fold(text, |text, (old, new)| text.replace(old, new)).as_bytes(),
-                )
-            });
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        for (old, new) in if piece.is_request() { &commands } else { &replies } {
+            piece.replace(old, new);
         }
     });
-    format!("redis://127.0.0.1:{port}")
+    proxy.url()
 }
 
 fn word(old: &str, new: &str) -> Change {

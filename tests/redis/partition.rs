@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::proxy::Proxy;
 use crate::support::netns::Cable;
+use crate::support::proxy::{BOTH_WAYS, Proxy, SILENCES};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -54,8 +54,7 @@ fn assert_told(holders: &mut [(u64, Worker)], since: Instant) {
 #[test]
 fn a_holder_learns_of_silence_in_either_direction() {
     let server = Server::start();
-    let silences = [Proxy::swallow_requests, Proxy::swallow_answers, Proxy::fall_silent];
-    let paths = silences.map(|silence| (silence, Proxy::before(server.port())));
+    let paths = SILENCES.map(|silence| (silence, Proxy::before(server.port())));
     let mut all = Vec::new();
     for (number, (_, proxy)) in paths.iter().enumerate() {
         all.extend(holders(|name, interval| {
@@ -68,7 +67,7 @@ fn a_holder_learns_of_silence_in_either_direction() {
     std::thread::sleep(ms(1_000));
     let since = Instant::now();
     for (silence, proxy) in &paths {
-        silence(proxy);
+        proxy.swallow(silence);
     }
     assert_told(&mut all, since);
 }
@@ -89,7 +88,7 @@ fn frequent_checks_report_a_loss_before_the_next_grant() {
         });
         server.await_waiters("jobs", 1);
         std::thread::sleep(ms(300));
-        proxy.fall_silent();
+        proxy.swallow(BOTH_WAYS);
         let since = Instant::now();
         holder.await_line("lost", LONG);
         let told = Instant::now();
@@ -136,7 +135,7 @@ fn a_cut_off_waiter_times_out_and_is_passed_over() {
     next.tell("x 30000");
     assert!(wait_until(LONG, || server.members("jobs") == 3));
     std::thread::sleep(ms(100));
-    proxy.fall_silent();
+    proxy.swallow(BOTH_WAYS);
     holder.release().unwrap();
     let released = Instant::now();
     let said = cut_off.line(LONG).unwrap();

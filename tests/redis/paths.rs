@@ -5,19 +5,16 @@ use std::time::Instant;
 
 use portalock::{Status, Wait};
 
-use crate::proxy::{Delay, Proxy};
+use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, lone_lock, ms, soon, together, wait};
 
-/// Each direction takes up to 300 ms.
-const SLOW: Delay = Delay { least: ms(0), most: ms(300) };
-
 #[test]
 fn waiters_on_slow_paths_are_served_in_order() {
     let server = Server::start();
-    let proxies = [SLOW; 3].map(|delay| Proxy::delaying(server.port(), delay));
+    let proxies = [(); 3].map(|()| Proxy::unsteady(server.port(), ms(300)));
     let holder = lone_lock(&server.url(), "slow");
     holder.acquire(wait(5_000)).unwrap();
     let mut waiters = Vec::new();
@@ -51,7 +48,7 @@ fn a_waiter_that_receives_nothing_blocks_for_a_bounded_time() {
         server.await_waiters("half", 1 + number as u64);
     }
     std::thread::sleep(ms(100));
-    proxy.swallow_answers();
+    proxy.swallow(&[Direction::ToClient]);
     holder.release().unwrap();
     let took = waiters[1].await_line("got x", LONG);
     println!("next after {took:?}");

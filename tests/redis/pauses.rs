@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use portalock::Wait;
 
-use crate::proxy::{Delay, Proxy};
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -141,9 +141,9 @@ fn a_paused_waiter_is_passed_over_and_served_later() {
 /// and does not take the old event for a grant.
 #[test]
 fn a_delayed_event_grants_no_lock() {
-    for late in [Delay::NONE, Delay { least: ms(0), most: ms(50) }] {
+    for late in [ms(0), ms(50)] {
         let server = Server::start();
-        let proxy = Proxy::delaying(server.port(), late);
+        let proxy = Proxy::unsteady(server.port(), late);
         let holder = lone_lock(&server.url(), "jobs");
         holder.acquire(Wait::Default).unwrap();
         let (far, next) = (lone_lock(&proxy.url(), "jobs"), lone_lock(&server.url(), "jobs"));

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, StoredEntry, Wait};
 
-use crate::proxy::Proxy;
 use crate::support::locks::sharing_client;
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::{options, settle, settled};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, ms, status};

@@ -5,8 +5,8 @@ use std::time::Instant;
 use portalock::Wait;
 
 use crate::support::cut_off::{Topology, side_by_side};
-use crate::support::network::BOTH_WAYS;
 use crate::support::process::alone;
+use crate::support::proxy::BOTH_WAYS;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};

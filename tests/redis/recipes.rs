@@ -23,8 +23,8 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, EventKind, Lock, LockOptions, LossReason, Mode, Status, Term, Wait};
 
-use crate::proxy::{Delay, Proxy};
 use crate::support::locks::{census, watch};
+use crate::support::proxy::Proxy;
 use crate::support::recipes::{GRACE, check_all, options, semaphore, set};
 use crate::support::{Server, SetAtEnd, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, status, wait};
@@ -56,7 +56,7 @@ fn await_view(client: &Client, name: &str, total: u32, slots: &[u32], waiters: u
 }
 
 fn far_from(server: &Server, round_trip: Duration) -> Proxy {
-    Proxy::delaying(server.port(), Delay { least: round_trip / 2, most: round_trip / 2 })
+    Proxy::far(server.port(), round_trip)
 }
 
 /// Ends all connections but those of the test itself, as a proxy does that is reloaded.

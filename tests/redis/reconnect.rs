@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, Lock, LockOptions, Loss, LossReason, Mode, State, Status, Wait};
 
-use crate::proxy::Proxy;
 use crate::support::locks::{client, lock, sharing_client, watch};
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settled};
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms, soon, status};

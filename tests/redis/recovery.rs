@@ -1,12 +1,10 @@
 //! Servers that fail for a while and recover, as holders, waiters and idle clients see it.
 
-use std::io::{Error, Write};
 use std::time::{Duration, Instant};
 
 use portalock::{Lock, Mode, Status, Wait};
 
-use crate::proxy::Proxy;
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -252,22 +250,17 @@ fn a_client_pause_below_the_deadline_costs_no_lock() {
     }
 }
 
-/// Returns the URL of a relay that ends its first connection with the reply to the join of the lock "last".
+/// Returns the URL of a proxy that ends its first connection with the reply to the join of the lock "last".
 fn ending_with_a_join(server: &Server) -> String {
-    let mut is_first = true;
-    let port = listen("127.0.0.1", server.port(), move |near, far| {
-        let has_to_end = std::mem::take(&mut is_first);
-        forward(&near, &far, |bytes, to| to.write_all(bytes));
-        forward(&far, &near, move |bytes, to| {
-            if !has_to_end || !bytes.windows(4).any(|word| word == b"last") {
-                return to.write_all(bytes);
-            }
+    let proxy = Proxy::editing(server.port(), |piece| {
+        if piece.connection == 0 && piece.is_reply() && piece.has("last") {
             // The system holds these bytes back, and sends them in one packet with the end.
-            socket2::SockRef::from(&*to).send_with_flags(bytes, libc::MSG_MORE)?;
-            Err(Error::other("the end"))
-        });
+            let bytes = std::mem::take(&mut piece.bytes);
+            let _ = socket2::SockRef::from(piece.to).send_with_flags(&bytes, libc::MSG_MORE);
+            piece.is_last = true;
+        }
     });
-    format!("redis://127.0.0.1:{port}")
+    proxy.url()
 }
 
 /// A connection that ends with the reply to a join holds no lock. New and used connections read the reply in different ways.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use portalock::{Lock, LossReason, Mode, Status, Wait};
 
-use crate::proxy::{Delay, Proxy};
 use crate::support::locks::{unchecked_lock, watch};
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -27,7 +27,7 @@ const UNAVAILABLE: Duration = ms(1_000);
 const QUIET: Duration = ms(600);
 
 fn slow_path(server: &Server) -> Proxy {
-    Proxy::delaying(server.port(), Delay { least: TRIP / 2, most: TRIP / 2 })
+    Proxy::far(server.port(), TRIP)
 }
 
 fn span_of<T>(act: impl FnOnce() -> T) -> (T, Duration) {

@@ -1,6 +1,5 @@
 //! Servers without RESP3. Each lock uses two connections, and works as usual.
 
-use std::io::Write;
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
@@ -8,8 +7,7 @@ use std::time::Instant;
 
 use portalock::{LockOptions, LossReason, Mode, State, Status, Wait};
 
-use crate::proxy::{Delay, Proxy};
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, field, reconnect, wait_until};
@@ -71,18 +69,13 @@ fn with_slow_removals(
 ) -> (String, Receiver<()>) {
     reconnect::settle(server);
     let (sender, removals) = channel();
-    let port = listen("127.0.0.1", server.port(), move |near, far| {
-        let (sender, delay) = (sender.clone(), delay.clone());
-        forward(&near, &far, move |piece, far| {
-            if String::from_utf8_lossy(piece).contains("local key, id, holder") {
-                _ = sender.send(());
-                delay();
-            }
-            far.write_all(piece)
-        });
-        forward(&far, &near, |piece, near| near.write_all(piece));
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() && piece.has("local key, id, holder") {
+            _ = sender.send(());
+            delay();
+        }
     });
-    (format!("redis://127.0.0.1:{port}"), removals)
+    (proxy.url(), removals)
 }
 
 #[test]
@@ -110,7 +103,7 @@ fn a_single_attempt_outlasts_others_that_its_reservation_refuses() {
     let (server, gate) = (old_server(), Arc::new(Mutex::new(())));
     let (shut, same) = (gate.lock().unwrap(), gate.clone());
     let (url, removals) = with_slow_removals(&server, move || drop(same.lock()));
-    let proxy = Proxy::delaying(server.port(), Delay { least: ms(5), most: ms(5) });
+    let proxy = Proxy::far(server.port(), ms(10));
     let mut patient = reconnect::options();
     patient.session_timeout(LONG).unwrap().unavailable_timeout(LONG / 2).unwrap();
     let [first, second] = [url, format!("{}?protocol=resp2", proxy.url())]
@@ -139,12 +132,8 @@ fn a_single_attempt_whose_reservation_stays_does_not_say_that_the_lock_is_held()
 #[test]
 fn the_list_has_holders_that_are_away_if_the_server_cannot_scan_by_type() {
     let server = old_server();
-    let port = listen("127.0.0.1", server.port(), |near, far| {
-        forward(&near, &far, |piece, far| {
-            let text = String::from_utf8_lossy(piece);
-            far.write_all(text.replace("10000\r\n$4\r\nTYPE", "10000\r\n$4\r\nTYPO").as_bytes())
-        });
-        forward(&far, &near, |piece, near| near.write_all(piece));
+    let proxy = Proxy::editing(server.port(), |piece| {
+        piece.replace("10000\r\n$4\r\nTYPE", "10000\r\n$4\r\nTYPO");
     });
     let mut options = LockOptions::new();
     options.hold_at_least(LONG * 3).unwrap().linger(false);
@@ -153,7 +142,7 @@ fn the_list_has_holders_that_are_away_if_the_server_cannot_scan_by_type() {
     report.release_wait(LONG).unwrap();
     assert!(wait_until(LONG, || server.members("report") == 0));
     server.run::<()>(&["SET", "theirs-lock-hold", "no lock"]);
-    let listed = client(&format!("redis://127.0.0.1:{port}")).list("*", LONG).unwrap();
+    let listed = client(&proxy.url()).list("*", LONG).unwrap();
     assert!(listed.iter().map(|lock| &lock.name).eq(["report"]), "{listed:?}");
     assert_eq!(server.command_counts()["type"], 2);
 }
@@ -308,19 +297,14 @@ fn clients_of_both_protocols_never_hold_a_lock_together() {
 fn a_release_behind_a_pong_goes_on_as_soon_as_the_pong_is_answered() {
     let server = Server::start();
     let (pongs, pong_seen) = std::sync::mpsc::channel();
-    let port = listen("127.0.0.1", server.port(), move |near, far| {
-        let pongs = pongs.clone();
-        forward(&near, &far, move |bytes, to| {
-            if String::from_utf8_lossy(bytes).contains(r#""held""#) {
-                let (gate, opened) = std::sync::mpsc::channel::<()>();
-                pongs.send(gate).unwrap();
-                let _ = opened.recv();
-            }
-            to.write_all(bytes)
-        });
-        forward(&far, &near, |bytes, to| to.write_all(bytes));
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() && piece.has(r#""held""#) {
+            let (gate, opened) = std::sync::mpsc::channel::<()>();
+            pongs.send(gate).unwrap();
+            let _ = opened.recv();
+        }
     });
-    let holder = lone_lock(&format!("redis://127.0.0.1:{port}?protocol=resp2"), "jobs");
+    let holder = lone_lock(&format!("{}?protocol=resp2", proxy.url()), "jobs");
     // Without polling, a timer would continue the release after 250 ms. A busy machine can delay some rounds as much.
     let is_before_the_timer = |_| {
         holder.acquire(Wait::For(LONG)).unwrap();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::State;
 
-use crate::proxy::{Delay, Proxy};
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -206,7 +206,7 @@ fn holders_learn_of_long_server_pauses_and_waiters_go_on() {
 /// arrive.
 fn check_stopped_observer(order: &str, span: u64, answers: &[&str]) {
     let server = Server::start();
-    let proxy = Proxy::delaying(server.port(), Delay { least: ms(150), most: ms(150) });
+    let proxy = Proxy::far(server.port(), ms(300));
     let mut holder = Worker::spawn(&server.url(), "asked");
     holder.expect("x", "got x");
     let mut observer = Worker::spawn(&proxy.url(), "asked");

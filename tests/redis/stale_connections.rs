@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use portalock::{Client, ClientOptions, Lock, Wait};
 
-use crate::proxy::Proxy;
+use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::{Server, wait_until};
 use crate::{LONG, lock, ms};
 
@@ -54,7 +54,7 @@ fn an_acquire_that_gives_up_before_the_evidence_spares_the_next_one() {
     let locks = used_locks(&proxy, false);
     let before = proxy.connections();
     // No trial connection can log in, as if the server were too far away for this timeout.
-    proxy.fall_silent();
+    proxy.swallow(BOTH_WAYS);
     locks[0].acquire(Wait::For(ms(1_000))).unwrap_err();
     assert!(wait_until(LONG, || proxy.connections() >= before + each));
     proxy.silence_open_connections();

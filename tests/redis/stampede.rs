@@ -7,8 +7,8 @@ use std::time::Instant;
 use portalock::{LockOptions, Mode, Wait};
 
 use crate::hand_over::monitor;
-use crate::proxy::Proxy;
 use crate::support::features::{Feature, has};
+use crate::support::proxy::Proxy;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, ms};
 

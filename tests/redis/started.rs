@@ -8,11 +8,11 @@ use portalock::{
     Mode, Status, Wait,
 };
 
-use crate::support::nowhere::UNKNOWN_HOST;
+use crate::support::fake::Fake;
+use crate::support::nowhere::{UNKNOWN_HOST, unanswered_port};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::unusable::{serve, swallow, unanswered_port};
 use crate::{LONG, client, lone_lock, ms, status, wait};
 
 /// Starts an acquire. The receiver gets the status that the callback was called with.
@@ -91,7 +91,7 @@ fn started_acquires_end_with_the_status_of_waiting_ones() {
 #[test]
 fn a_cancel_ends_a_started_acquire_without_a_server() {
     let unknown = format!("redis://{UNKNOWN_HOST}");
-    for url in [&*serve(swallow), &unanswered_port(), &unknown, "unix:///nowhere"] {
+    for url in [&*Fake::silent().url(), &unanswered_port(), &unknown, "unix:///nowhere"] {
         for pause in [0, 5, 100] {
             let lock = lone_lock(url, "jobs");
             let outcome = start(&lock, Mode::Exclusive, Wait::Forever);

@@ -1,15 +1,14 @@
 //! Acquires end in time, and leave no member and no named connection behind.
 
-use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Error, Lock, LockOptions, Status, Wait};
 
-use crate::proxy::{Delay, Proxy};
 use crate::support::locks::{census, lone_locks};
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
-use crate::support::{Server, relay, wait_until};
+use crate::support::{Server, wait_until};
 use crate::{LONG, lone_lock, ms, soon, status, wait};
 
 const SPAN: u64 = 300;
@@ -161,11 +160,6 @@ fn fail_when_locked_still_waits_for_the_server() {
 /// a quarter of the `unavailable_timeout`.
 const STEP: u64 = 250;
 
-/// A path with a round trip of `span` milliseconds.
-pub fn long_path(port: u16, span: u64) -> Proxy {
-    Proxy::delaying(port, Delay { least: ms(span / 2), most: ms(span / 2) })
-}
-
 /// On a busy machine a step may take too long. So one success in ten attempts is enough.
 fn succeeds_in_ten_attempts(attempt: impl Fn() -> Result<(), Error>) {
     let mut outcomes = (0..10).map(|_| attempt());
@@ -198,7 +192,7 @@ pub fn assert_acquires_free_locks(client: &Client) {
 fn a_timeout_below_the_round_trip_still_gets_a_free_lock() {
     let server = Server::start();
     for span in [40, 150] {
-        let path = long_path(server.port(), span);
+        let path = Proxy::far(server.port(), ms(span));
         assert_acquires_free_locks(&crate::client(&path.url()));
         // With RESP2 there are two connections, which wait for each other. This takes five round
         // trips.
@@ -213,7 +207,7 @@ fn a_timeout_below_the_round_trip_ends_with_the_first_answer() {
     let holder = lone_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
     for span in [40, 150] {
-        let path = long_path(server.port(), span);
+        let path = Proxy::far(server.port(), ms(span));
         for (lock, expected) in [
             (lone_lock(&path.url(), "jobs"), Status::Timeout),
             (lock_that_fails_when_locked(&path.url()), Status::Locked),
@@ -235,21 +229,19 @@ fn a_server_that_falls_silent_ends_a_short_acquire() {
     let server = Server::start();
     // The server answers the login after 150 ms, and gets nothing after that.
     static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
-    let port = relay::listen("127.0.0.1", server.port(), |near, far| {
-        relay::forward(&near, &far, |bytes, to| {
-            if HAS_ANSWERED.load(SeqCst) { Ok(()) } else { to.write_all(bytes) }
-        });
-        relay::forward(&far, &near, |bytes, to| {
+    let proxy = Proxy::editing(server.port(), |piece| {
+        if piece.is_reply() {
             std::thread::sleep(ms(150));
             HAS_ANSWERED.store(true, SeqCst);
-            to.write_all(bytes)
-        });
+        } else if HAS_ANSWERED.load(SeqCst) {
+            piece.bytes.clear();
+        }
     });
     // The login has to fit into one step, also on a busy machine.
     let step = 4 * STEP;
     let mut options = LockOptions::new();
     options.unavailable_timeout(ms(4 * step)).unwrap();
-    let client = crate::client(&format!("redis://127.0.0.1:{port}?protocol=resp2"));
+    let client = crate::client(&format!("{}?protocol=resp2", proxy.url()));
     let lock = client.lock("jobs", options).unwrap();
     let begun = Instant::now();
     assert_eq!(status(lock.acquire(wait(1))), Status::Unresponsive);
@@ -315,7 +307,7 @@ fn a_single_attempt_at_a_stopped_server_ends_soon() {
 fn a_short_timeout_gets_a_free_lock_at_which_the_client_has_just_met_a_line() {
     needs!(Resp3);
     let server = Server::with(&[]);
-    let path = long_path(server.port(), 140);
+    let path = Proxy::far(server.port(), ms(140));
     let far = crate::client(&path.url());
     let crowd = lone_locks(&server.url(), "jobs", 7);
     crowd[0].acquire(wait(5_000)).unwrap();

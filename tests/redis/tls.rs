@@ -3,18 +3,18 @@
 mod files;
 
 use std::io::Write;
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Instant;
 
 use portalock::{Client, ClientOptions, Status};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 
-use crate::support::relay::accept;
+use crate::support::fake::Fake;
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::tls::{Authority, Secure};
 use crate::support::wait_until;
-use crate::timeouts::{assert_acquires_free_locks, long_path};
+use crate::timeouts::assert_acquires_free_locks;
 use crate::{LONG, failure, lock, ms, soon, wait};
 
 /// The clients that the tests use for a server with TLS.
@@ -84,7 +84,7 @@ fn a_timeout_below_the_round_trip_still_gets_a_free_lock() {
     let authority = Authority::new();
     let secure = Secure::start(&authority, "no");
     for span in [40, 150] {
-        let path = long_path(secure.port(), span);
+        let path = Proxy::far(secure.port(), ms(span));
         let mut options = ClientOptions::new();
         options.tls_ca_file(authority.ca());
         let url = path.url().replace("redis://", "rediss://");
@@ -220,9 +220,8 @@ fn a_mismatch_of_tls_and_plain_text_is_named() {
         assert_eq!(error.status(), Status::Unresponsive, "{error}");
         assert!(error.to_string().contains("does not speak TLS"), "{error}");
     }
-    let chatty =
-        accept("127.0.0.1", |mut stream| _ = stream.write_all(b"220 mail.example ESMTP\r\n"));
-    let url = format!("rediss://127.0.0.1:{chatty}");
+    let chatty = Fake::talking(|mut stream| _ = stream.write_all(b"220 mail.example ESMTP\r\n"));
+    let url = format!("rediss://{}", chatty.address);
     let mut options = ClientOptions::new();
     options.tls_ca_file(authority.ca());
     let text = refusal(&Client::new(&url, options).unwrap());
@@ -237,8 +236,7 @@ fn a_mismatch_of_tls_and_plain_text_is_named() {
 
 #[test]
 fn a_handshake_with_a_silent_server_ends_in_time() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("rediss://{}", listener.local_addr().unwrap());
+    let url = format!("rediss://{}", Fake::silent().address);
     let mut options = ClientOptions::new();
     options.connect_timeout(ms(300)).unwrap().tls_insecure_no_verification(true);
     let client = Client::new(&url, options).unwrap();

@@ -1,14 +1,12 @@
 //! The refusal of a try is true: at a crowded lock, where it asks the holder before it joins, and at a server that stalls.
 
-use std::io::Write;
 use std::thread;
 use std::time::Duration;
 
 use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
-use crate::proxy::Proxy;
 use crate::support::locks::{lock, sharing_client};
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::Proxy;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, wait};
 
@@ -70,19 +68,20 @@ fn a_try_gets_a_lock_that_was_crowded_while_the_last_release_is_on_its_way() {
     }
 }
 
-/// Returns the URL of a relay whose connections stall in the middle of the first command with this text.
+/// Returns the URL of a proxy whose connections stall in the middle of the first command with this text.
 fn stalling_at(server: &Server, text: &'static [u8]) -> String {
-    let port = listen("127.0.0.1", server.port(), move |near, far| {
-        let mut is_stalled = false;
-        forward(&far, &near, |data, to| to.write_all(data));
-        forward(&near, &far, move |data, to| {
-            let found = data.windows(text.len()).position(|window| window == text);
-            let passed = if is_stalled { 0 } else { found.unwrap_or(data.len()) };
-            is_stalled |= found.is_some();
-            to.write_all(&data[..passed])
-        });
+    let mut is_stalled = false;
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if is_stalled {
+            piece.bytes.clear();
+        } else if piece.is_request()
+            && let Some(at) = piece.bytes.windows(text.len()).position(|window| window == text)
+        {
+            piece.bytes.truncate(at);
+            is_stalled = true;
+        }
     });
-    format!("redis://127.0.0.1:{port}")
+    proxy.url()
 }
 
 /// Its time ends after the unavailable timeout, and before the client gives the connection up.

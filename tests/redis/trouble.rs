@@ -1,17 +1,15 @@
 //! Servers with faults. An acquire goes on until its timeout, and then reports the true cause.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use portalock::{Status, Wait};
 
-use crate::proxy::{Delay, Proxy};
+use crate::support::fake::{Fake, answer};
+use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::unusable::{serve, swallow};
 use crate::{LONG, checked_lock, client, failure, fenced_lock, lone_lock, ms, status, wait};
 
 #[test]
@@ -147,7 +145,7 @@ fn a_slow_and_unsteady_path_costs_only_time() {
     let server = Server::start();
     // With RESP2, a release can wait for three round trips of earlier commands.
     let most = ms(if server.connections_per_member() == 1 { 300 } else { 100 });
-    let proxy = Proxy::delaying(server.port(), Delay { least: ms(0), most });
+    let proxy = Proxy::unsteady(server.port(), most);
     let locks =
         [checked_lock(&proxy.url(), "jobs", 1_500), checked_lock(&proxy.url(), "jobs", 1_500)];
     for lock in &locks {
@@ -177,9 +175,9 @@ fn a_slow_and_unsteady_path_costs_only_time() {
 fn an_acquire_over_a_one_way_path_ends_in_time() {
     let server = Server::start();
     let without_requests = Proxy::before(server.port());
-    without_requests.swallow_requests();
+    without_requests.swallow(&[Direction::ToServer]);
     for (what, url) in
-        [("nothing comes back", serve(swallow)), ("nothing arrives", without_requests.url())]
+        [("nothing comes back", Fake::silent().url()), ("nothing arrives", without_requests.url())]
     {
         let begun = Instant::now();
         let error = failure(lone_lock(&url, "jobs").acquire(wait(400)));
@@ -256,22 +254,11 @@ fn errors_show_the_servers_words_without_the_login() {
         ),
         ("-ERR something\x1b[2J else", Status::Server, "ERR something [2J else"),
     ] {
-        let url = refusing(reply);
-        let error = failure(lone_lock(&url, "jobs").acquire(wait(300)));
+        let refusing =
+            Fake::talking(move |stream| while answer(&stream, &format!("{reply}\r\n")) {});
+        let error = failure(lone_lock(&refusing.url(), "jobs").acquire(wait(300)));
         assert_eq!(error.status(), expected, "{error}");
         assert!(error.message().contains(shown), "{error}");
         assert!(!error.message().contains("hunter2"), "{error}");
     }
-}
-
-/// A server that answers every request with this error.
-fn refusing(reply: &'static str) -> String {
-    serve(move |mut stream: TcpStream| {
-        let mut buffer = [0; 4096];
-        while matches!(stream.read(&mut buffer), Ok(1..)) {
-            if stream.write_all(format!("{reply}\r\n").as_bytes()).is_err() {
-                return;
-            }
-        }
-    })
 }

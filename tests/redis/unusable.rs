@@ -1,19 +1,17 @@
 //! Servers that cannot be used. Each kind has its own status, every call ends in bounded time, and
 //! no message repeats a password.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Error, LockOptions, Status};
 
 use crate::support::Server;
+use crate::support::fake::{Fake, PASSWORD, answer, swallow};
 use crate::support::nowhere::{UNKNOWN_HOST, closed_port};
-use crate::support::relay::{accept, end_with_thread};
 use crate::support::timing::at_most;
 use crate::{failure, ms, wait};
 
-const PASSWORD: &str = "hunter2";
 /// The timeout of each call in milliseconds, and how much longer it may take.
 const SPAN: u64 = 400;
 /// Less than `SPAN`, so that a call that waits twice fails.
@@ -40,28 +38,6 @@ fn assert_unusable(url: &str, expected: Status) {
     let begun = Instant::now();
     check("holders", begun, failure(client.holders("jobs", ms(SPAN))));
     assert!(!lock.is_held());
-}
-
-/// A server in a thread that calls `talk` with each connection. It ends with the calling thread.
-pub fn serve(talk: impl Fn(TcpStream) + Send + Clone + 'static) -> String {
-    let port = accept("127.0.0.1", move |stream| {
-        let talk = talk.clone();
-        std::thread::spawn(move || talk(stream));
-    });
-    format!("redis://:{PASSWORD}@127.0.0.1:{port}")
-}
-
-/// A server that sends these bytes at once, and then waits until the client closes.
-fn say(words: &'static [u8]) -> String {
-    serve(move |mut stream| {
-        let _ = stream.write_all(words);
-        swallow(stream);
-    })
-}
-
-pub fn swallow(mut stream: TcpStream) {
-    let mut buffer = [0; 1024];
-    while matches!(stream.read(&mut buffer), Ok(1..)) {}
 }
 
 #[test]
@@ -158,76 +134,62 @@ fn assert_unusable_lock(url: &str, expected: Status) {
 
 #[test]
 fn an_http_server_is_not_redis() {
-    let http = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\r\nno\r\n";
-    assert_unusable(
-        &serve(move |mut stream| {
-            let mut request = [0; 256];
-            let _ = stream.read(&mut request);
-            let _ = stream.write_all(http);
-            swallow(stream);
-        }),
-        Status::NotRedis,
-    );
+    let http = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\r\nno\r\n";
+    assert_unusable(&Fake::answering(http).url(), Status::NotRedis);
 }
 
 #[test]
 fn an_http_server_that_closes_is_not_redis() {
-    let http = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n";
-    assert_unusable(
-        &serve(move |mut stream| {
-            let mut request = [0; 4096];
-            let _ = stream.read(&mut request);
-            let _ = stream.write_all(http);
-            let _ = stream.shutdown(Shutdown::Write);
-            swallow(stream);
-        }),
-        Status::NotRedis,
-    );
+    let http = Fake::talking(|stream| {
+        answer(&stream, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n");
+        let _ = stream.shutdown(Shutdown::Write);
+        swallow(stream);
+    });
+    assert_unusable(&http.url(), Status::NotRedis);
 }
 
 #[test]
 fn servers_that_send_a_greeting_are_not_redis() {
-    assert_unusable(&say(b"SSH-2.0-OpenSSH_9.2p1 Debian-2\r\n"), Status::NotRedis);
-    assert_unusable(&say(b"220 mail.example ESMTP\r\n"), Status::NotRedis);
-    assert_unusable(&say(b"+OK POP3 ready\r\n"), Status::NotRedis);
-    assert_unusable(&say(b"+OK\r\n"), Status::NotRedis);
-    assert_unusable(&say(b"* OK IMAP4rev1 ready\r\n"), Status::NotRedis);
-    assert_unusable(&say(b"\x00\x00\x00\x0a5.7.1\x00\xff\xff\xff"), Status::NotRedis);
-    assert_unusable(&say(b"\x15\x03\x03\x00\x02\x02\x46"), Status::NotRedis); // TLS: alert
+    assert_unusable(&Fake::greeting(b"SSH-2.0-OpenSSH_9.2p1 Debian-2\r\n").url(), Status::NotRedis);
+    assert_unusable(&Fake::greeting(b"220 mail.example ESMTP\r\n").url(), Status::NotRedis);
+    assert_unusable(&Fake::greeting(b"+OK POP3 ready\r\n").url(), Status::NotRedis);
+    assert_unusable(&Fake::greeting(b"+OK\r\n").url(), Status::NotRedis);
+    assert_unusable(&Fake::greeting(b"* OK IMAP4rev1 ready\r\n").url(), Status::NotRedis);
+    assert_unusable(
+        &Fake::greeting(b"\x00\x00\x00\x0a5.7.1\x00\xff\xff\xff").url(),
+        Status::NotRedis,
+    );
+    assert_unusable(&Fake::greeting(b"\x15\x03\x03\x00\x02\x02\x46").url(), Status::NotRedis); // TLS: alert
 }
 
 #[test]
 fn a_server_that_never_answers_is_unresponsive() {
-    assert_unusable(&serve(swallow), Status::Unresponsive);
+    assert_unusable(&Fake::silent().url(), Status::Unresponsive);
 }
 
 #[test]
 fn a_server_that_closes_at_once_is_reported() {
-    assert_unusable(&serve(drop), Status::Disconnected);
+    assert_unusable(&Fake::talking(drop).url(), Status::Disconnected);
 }
 
 #[test]
 fn a_short_last_attempt_does_not_hide_the_cause() {
     let begun = Instant::now();
-    let url = serve(move |stream| {
+    let fake = Fake::talking(move |stream| {
         if begun.elapsed() > ms(SPAN * 7 / 10) {
             swallow(stream);
         }
     });
-    let lock = crate::lone_lock(&url, "jobs");
+    let lock = crate::lone_lock(&fake.url(), "jobs");
     let error = failure(lock.acquire(wait(SPAN)));
     assert_eq!(error.status(), Status::Disconnected, "{error}");
 }
 
 #[test]
 fn a_reply_that_breaks_off_is_reported() {
-    assert_unusable(&say(b"%7\r\n$6\r\nserv"), Status::Unresponsive);
-    let cut = serve(|mut stream| {
-        let mut request = [0; 4096];
-        let _ = stream.read(&mut request);
-        let _ = stream.write_all(b"%7\r\n$6\r\nserv");
-    });
-    assert_unusable(&cut, Status::Disconnected);
+    assert_unusable(&Fake::greeting(b"%7\r\n$6\r\nserv").url(), Status::Unresponsive);
+    let cut = Fake::talking(|stream| _ = answer(&stream, "%7\r\n$6\r\nserv"));
+    assert_unusable(&cut.url(), Status::Disconnected);
 }
 
 #[test]
@@ -252,15 +214,4 @@ fn an_acquire_uses_a_server_that_starts_later() {
         waiting.join().unwrap().unwrap();
     });
     assert!(lock.is_held());
-}
-
-/// Returns a URL at which a connect gets no answer, because the listener's backlog is full.
-pub fn unanswered_port() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    socket2::SockRef::from(&listener).listen(0).unwrap();
-    let address = listener.local_addr().unwrap();
-    let unaccepted = std::net::TcpStream::connect(address).unwrap();
-    end_with_thread(listener);
-    end_with_thread(unaccepted);
-    format!("redis://{address}")
 }

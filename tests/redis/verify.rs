@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use portalock::{Status, Wait};
 
-use crate::proxy::{Delay, Proxy};
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, checked_lock, ms, status};
@@ -78,8 +78,7 @@ fn late_answers_do_not_disturb_later_verifications() {
 fn verifications_may_follow_faster_than_answers() {
     needs!(Resp3);
     let server = Server::start();
-    let way = Delay { least: ms(40), most: ms(40) };
-    let proxy = Proxy::delaying(server.port(), way);
+    let proxy = Proxy::far(server.port(), ms(80));
     let lock = unchecked(&proxy.url());
     lock.acquire(Wait::For(LONG)).unwrap();
     std::thread::scope(|scope| {

@@ -1,49 +1,37 @@
 //! Replies of the server that come in pieces of any size, break off, or are damaged. They pass a
 //! proxy in front of a real server, or come from a server that follows a script.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, LockOptions, Status};
 
 use crate::support::dice::Dice;
+use crate::support::fake::Fake;
 use crate::support::features::{Feature, has};
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
-use crate::unusable::{serve, swallow};
 use crate::{LONG, client, lock, lone_lock, ms, soon, status, wait};
 
-/// Gets each piece of data from the server, and the stream to the client.
-trait Carrier: FnMut(&[u8], &mut TcpStream) -> std::io::Result<()> + Send {}
-impl<T: FnMut(&[u8], &mut TcpStream) -> std::io::Result<()> + Send> Carrier for T {}
-
-/// A proxy for a server, with a new carrier for each connection. It ends with the calling thread.
-fn proxy<C: Carrier + 'static>(
-    server: &Server,
-    mut carrier: impl FnMut() -> C + Send + 'static,
-) -> String {
-    let port = listen("127.0.0.1", server.port(), move |near, far| {
-        forward(&near, &far, |bytes, to| to.write_all(bytes));
-        forward(&far, &near, carrier());
-    });
-    format!("redis://127.0.0.1:{port}")
-}
-
-/// Forwards data in pieces of up to `most` bytes, with short pauses between some of them.
-fn in_pieces(most: usize, mut dice: Dice) -> impl Carrier {
-    move |mut bytes: &[u8], to: &mut TcpStream| {
-        while !bytes.is_empty() {
-            let (piece, rest) = bytes.split_at((1 + dice.index(most)).min(bytes.len()));
-            to.write_all(piece)?;
+/// Returns the URL of a proxy that splits replies into parts of up to `most` bytes, with short pauses after some of them.
+fn in_pieces(server: &Server, most: usize, mut dice: Dice) -> String {
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() {
+            return;
+        }
+        let mut dice = dice.child(piece.connection as u64);
+        let mut rest = &std::mem::take(&mut piece.bytes)[..];
+        while !rest.is_empty() {
+            let (part, later) = rest.split_at((1 + dice.index(most)).min(rest.len()));
+            let _ = piece.to.write_all(part);
             if dice.one_in(8) {
                 std::thread::sleep(Duration::from_micros(200));
             }
-            bytes = rest;
+            rest = later;
         }
-        Ok(())
-    }
+    });
+    proxy.url()
 }
 
 /// Uses locks in every way over this URL.
@@ -75,8 +63,7 @@ fn replies_can_come_in_pieces_of_any_size() {
     let mut dice = Dice::new();
     for most in [1, 2, 3, 7, 100] {
         let begun = Instant::now();
-        let mut own = dice.child(most as u64);
-        let url = proxy(&server, move || in_pieces(most, own.child(1)));
+        let url = in_pieces(&server, most, dice.child(most as u64));
         exercise(&url, &server);
         println!("pieces of up to {most} bytes: {:?}", begun.elapsed());
     }
@@ -86,8 +73,7 @@ fn replies_can_come_in_pieces_of_any_size() {
 #[test]
 fn a_huge_message_in_pieces_costs_no_lock() {
     let server = Server::start();
-    let mut dice = Dice::new();
-    let url = proxy(&server, move || in_pieces(50_000, dice.child(1)));
+    let url = in_pieces(&server, 50_000, Dice::new());
     let (holder, waiter) = (lone_lock(&url, "jobs"), lone_lock(&url, "jobs"));
     holder.on_lost(Some(Box::new(|loss| panic!("lost: {loss:?}"))));
     holder.acquire(wait(20_000)).unwrap();
@@ -112,15 +98,15 @@ fn replies_that_break_off_end_an_acquire_in_time() {
     let server = Server::start();
     // The replies to an uncontended acquire have about 350 bytes in all.
     for keep in (0..420).step_by(17) {
-        let cut = move || {
-            let mut left = keep;
-            move |bytes: &[u8], to: &mut TcpStream| {
-                to.write_all(&bytes[..left.min(bytes.len())])?;
-                left = left.checked_sub(bytes.len()).ok_or(std::io::ErrorKind::BrokenPipe)?;
-                Ok(())
+        let mut left = keep;
+        let proxy = Proxy::editing(server.port(), move |piece| {
+            if piece.is_reply() {
+                piece.is_last |= piece.bytes.len() > left;
+                piece.bytes.truncate(left);
+                left -= piece.bytes.len();
             }
-        };
-        let lock = lone_lock(&proxy(&server, cut), "jobs");
+        });
+        let lock = lone_lock(&proxy.url(), "jobs");
         let begun = Instant::now();
         match lock.acquire(wait(300)) {
             Ok(()) => assert!(keep > 100, "granted by {keep} bytes"),
@@ -132,23 +118,24 @@ fn replies_that_break_off_end_an_acquire_in_time() {
     lone_lock(&server.url(), "jobs").try_acquire().unwrap();
 }
 
-/// Damages about one byte in two hundred.
-fn damaged(mut dice: Dice) -> impl Carrier {
-    let mut left = dice.index(400);
-    move |bytes: &[u8], to: &mut TcpStream| {
-        let mut bytes = bytes.to_vec();
-        let mut at = left;
-        while let Some(byte) = bytes.get_mut(at) {
-            *byte = match dice.below(3) {
-                0 => dice.pick(b"\r\n:$*%>-+_~|!=(019"),
-                1 => *byte ^ (1 << dice.below(8)),
-                _ => dice.below(256) as u8,
-            };
-            at += 1 + dice.index(400);
+/// Returns the URL of a proxy that damages about one byte in two hundred of the replies.
+fn damaging(server: &Server, mut dice: Dice) -> String {
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() {
+            return;
         }
-        left = at - bytes.len();
-        to.write_all(&bytes)
-    }
+        let mut dice = dice.child(piece.connection as u64);
+        for byte in &mut piece.bytes {
+            if dice.one_in(200) {
+                *byte = match dice.below(3) {
+                    0 => dice.pick(b"\r\n:$*%>-+_~|!=(019"),
+                    1 => *byte ^ (1 << dice.below(8)),
+                    _ => dice.below(256) as u8,
+                };
+            }
+        }
+    });
+    proxy.url()
 }
 
 /// Damaged bytes can look like any reply. They may end their connection, but they must not cause an
@@ -162,8 +149,7 @@ fn damaged_replies_cause_no_internal_error() {
     holder.acquire(wait(5_000)).unwrap();
     let limit = ms(400) * server.connections_per_member() as u32;
     for round in 0..300 {
-        let mut own = dice.child(round);
-        let url = proxy(&server, move || damaged(own.child(round)));
+        let url = damaging(&server, dice.child(round));
         let mut options = ClientOptions::new();
         options.connect_timeout(ms(100)).unwrap();
         let client = Client::new(&url, options).unwrap();
@@ -182,16 +168,6 @@ fn damaged_replies_cause_no_internal_error() {
     exercise(&server.url(), &server);
 }
 
-/// A server that sends these words after the first request, and then only reads.
-fn answer(words: String) -> String {
-    serve(move |mut stream| {
-        let mut request = [0; 4096];
-        let _ = stream.read(&mut request);
-        let _ = stream.write_all(words.as_bytes());
-        swallow(stream);
-    })
-}
-
 /// Redis 5 and older do not know `HELLO`, and repeat its arguments in the error.
 #[test]
 fn an_error_about_hello_does_not_repeat_the_password() {
@@ -203,7 +179,7 @@ fn an_error_about_hello_does_not_repeat_the_password() {
         "-NOPROTO unsupported protocol version\r\n",
     ] {
         for rest in ["", "-NOAUTH Authentication required.\r\n", "-ERR unknown command\r\n"] {
-            let url = answer(format!("{words}{rest}"));
+            let url = Fake::answering(&format!("{words}{rest}")).url();
             let client = crate::client(&url);
             let lock = client.lock("jobs", LockOptions::new()).unwrap();
             for error in [lock.acquire(wait(400)).err(), client.ping(ms(400)).err()] {
@@ -233,7 +209,7 @@ fn invalid_replies_end_an_acquire_with_a_clear_status() {
         let shown = words[..words.len().min(24)].to_owned();
         let mut options = ClientOptions::new();
         options.connect_timeout(ms(40)).unwrap();
-        let client = Client::new(&answer(words), options).unwrap();
+        let client = Client::new(&Fake::answering(&words).url(), options).unwrap();
         let lock = client.lock("jobs", LockOptions::new()).unwrap();
         let begun = Instant::now();
         let error = lock.acquire(wait(80)).unwrap_err();

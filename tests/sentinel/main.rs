@@ -3,9 +3,6 @@
 //!
 //! `PORTALOCK_SERVER` names another server program.
 
-#[allow(dead_code)]
-#[path = "../redis/proxy.rs"]
-mod proxy;
 #[path = "../support/mod.rs"]
 #[macro_use]
 mod support;

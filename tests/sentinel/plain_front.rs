@@ -1,7 +1,5 @@
 //! A plain URL in front of sentinels, as with a load balancer: new connections follow the master, and open ones stay.
 
-use std::io::Write;
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -10,24 +8,15 @@ use portalock::{Finding, Severity, Wait};
 
 use crate::LONG;
 use crate::support::locks::{client, problems};
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::holds::{Hold, patient};
 use crate::support::reconnect::{options, settle, settled};
-use crate::support::relay::{accept, forward};
 use crate::support::sentinel::{Estate, MASTER};
 use crate::support::{Server, wait_until};
 
 /// Returns a URL that leads each new connection to the port in `behind`.
 fn front(behind: Arc<AtomicU16>) -> String {
-    let port = accept("127.0.0.1", move |near| {
-        let Ok(far) = TcpStream::connect(("127.0.0.1", behind.load(Ordering::SeqCst))) else {
-            return;
-        };
-        for (from, to) in [(&near, &far), (&far, &near)] {
-            to.set_nodelay(true).unwrap();
-            forward(from, to, |bytes, to| to.write_all(bytes));
-        }
-    });
-    format!("redis://127.0.0.1:{port}")
+    Proxy::routing(move || behind.load(Ordering::SeqCst)).url()
 }
 
 fn problems_of_reconnect(url: &str) -> Vec<Finding> {

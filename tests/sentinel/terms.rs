@@ -1,15 +1,16 @@
 //! A master has to prove by a majority of the sentinels that it is the master, and since when.
 
 use std::collections::HashMap;
-use std::net::TcpListener;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use portalock::{LockOptions, Status, Wait};
 
+use crate::support::fake::Fake;
 use crate::support::locks::{client, watch};
-use crate::support::network::{BOTH_WAYS, Network};
+use crate::support::network::Network;
+use crate::support::proxy::BOTH_WAYS;
 use crate::support::reconnect::holds::patient;
 use crate::support::reconnect::{GRACE, options, settle};
 use crate::support::sentinel::{Estate, MASTER, Sentinel};
@@ -145,10 +146,9 @@ fn two_of_five_sentinels_that_have_forgotten_the_others_are_no_majority() {
         sentinel.ask::<u64>(&["SENTINEL", "RESET", MASTER]).map(drop).unwrap()
     });
     assert!(wait_until(LONG, || few.iter().all(|one| number(one, "num-other-sentinels") == 1)));
-    let silent = [0; 3].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+    let silent = [0; 3].map(|_| Fake::silent());
     let url_of = |count: usize| {
-        let others =
-            silent[..count - 2].iter().map(|one| format!(",{}", one.local_addr().unwrap()));
+        let others = silent[..count - 2].iter().map(|one| format!(",{}", one.address));
         let end = format!("/{MASTER}");
         estate.url_of(&[0, 1]).replace(&end, &(others.collect::<String>() + &end))
     };

@@ -6,8 +6,8 @@ use std::time::Duration;
 use portalock::{Client, ClientOptions, LossReason, Severity, Status};
 
 use crate::failover::OVERLAP;
-use crate::proxy::{Delay, Proxy};
 use crate::support::locks::unchecked_lock;
+use crate::support::proxy::Proxy;
 use crate::support::sentinel::Estate;
 use crate::support::tls::{self, Authority};
 use crate::support::wait_until;
@@ -50,8 +50,7 @@ fn a_very_short_timeout_still_gets_a_free_lock() {
     let estate = Estate::secure(&authority);
     let address = estate.sentinels[0].place("127.0.0.1");
     let (_, port) = address.split_once(':').unwrap();
-    let half = Duration::from_millis(75);
-    let path = Proxy::delaying(port.parse().unwrap(), Delay { least: half, most: half });
+    let path = Proxy::far(port.parse().unwrap(), Duration::from_millis(150));
     let url = estate.url_of(&[0]).replace(&address, &path.url()["redis://".len()..]);
     // On a busy machine a single attempt may fail. Each client has to ask the sentinel again.
     let attempt =

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use portalock::{Lock, LockOptions, LossReason, Mode, Result, Status, Wait};
 
 use super::locks::{client, watch};
-use super::network::{BOTH_WAYS, Network};
+use super::network::Network;
+use super::proxy::BOTH_WAYS;
 use super::wait_until;
 
 const LONG: Duration = Duration::from_secs(30);

@@ -16,7 +16,7 @@ pub fn serve(socket: &Path) -> String {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let name = format!("server-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
     let listener = UnixListener::bind(socket).unwrap();
-    super::relay::end_with_thread(&listener);
+    super::listener::end_with_thread(&listener);
     let of_thread = name.clone();
     thread::spawn(move || {
         for visitor in listener.incoming().map_while(Result::ok) {

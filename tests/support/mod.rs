@@ -9,9 +9,11 @@ pub mod crowd;
 pub mod cut_off;
 pub mod dice;
 pub mod effort;
+pub mod fake;
 #[macro_use]
 pub mod features;
 pub mod go;
+mod listener;
 mod loading;
 pub mod locks;
 #[cfg(feature = "simulation")]
@@ -26,9 +28,9 @@ pub mod peers;
 pub mod periods;
 pub mod process;
 pub mod program;
+pub mod proxy;
 pub mod recipes;
 pub mod reconnect;
-pub mod relay;
 pub mod ruby;
 pub mod scripts;
 pub mod sentinel;

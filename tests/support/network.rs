@@ -1,34 +1,20 @@
 //! The network between one client and all its servers. It can fall silent in each direction.
 
-use std::io::Write;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Mutex};
 
-use super::relay::{forward, listen};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    ToServer,
-    ToClient,
-}
-
-/// The directions in which nothing arrives.
-pub type Silence = &'static [Direction];
-
-pub const BOTH_WAYS: Silence = &[Direction::ToServer, Direction::ToClient];
-pub const SILENCES: [Silence; 3] = [BOTH_WAYS, &[Direction::ToServer], &[Direction::ToClient]];
+use super::proxy::{Direction, Piece, Proxy, Silence};
 
 type Hook = Arc<dyn Fn(Direction, &str) + Send + Sync>;
 
 /// One proxy for each server. Sentinels and cluster nodes seem to name these proxies.
 pub struct Network {
     pub url: String,
+    proxies: Arc<[Proxy]>,
     state: Arc<State>,
 }
 
 #[derive(Default)]
 struct State {
-    silence: Mutex<Silence>,
-    changed: Condvar,
     /// The port of each server, and that of its proxy.
     ports: Mutex<Vec<(u16, u16)>>,
     hook: Mutex<Option<Hook>>,
@@ -39,30 +25,20 @@ impl Network {
     pub fn to(url: &str, ports: &[u16]) -> Self {
         allow_many_files();
         let (mut url, state) = (url.to_owned(), Arc::<State>::default());
+        let mut proxies = Vec::new();
         for &port in ports {
             let own = state.clone();
-            let proxy = listen("127.0.0.1", port, move |near, far| {
-                for (from, to, direction) in
-                    [(&near, &far, Direction::ToServer), (&far, &near, Direction::ToClient)]
-                {
-                    let state = own.clone();
-                    forward(from, to, move |bytes, to| {
-                        // A closed end is reported in the other direction, which may be silent.
-                        let _ = to.write_all(&state.carry(direction, bytes));
-                        Ok(())
-                    });
-                }
-            });
-            url = url.replace(&format!(":{port}"), &format!(":{proxy}"));
-            state.ports.lock().unwrap().push((port, proxy));
+            let proxy = Proxy::editing(port, move |piece| own.edit(piece));
+            url = url.replace(&format!(":{port}"), &format!(":{}", proxy.port()));
+            state.ports.lock().unwrap().push((port, proxy.port()));
+            proxies.push(proxy);
         }
-        Self { url, state }
+        Self { url, proxies: proxies.into(), state }
     }
 
     /// Holds back data and the end of connections, as TCP does while packets are lost.
     pub fn silence(&self, silence: Silence) {
-        *self.state.silence.lock().unwrap() = silence;
-        self.state.changed.notify_all();
+        self.proxies.iter().for_each(|proxy| proxy.hold_back(silence));
     }
 
     pub fn mend(&self) {
@@ -76,17 +52,17 @@ impl Network {
 
     /// Falls silent in both directions just before the first piece that `is_first` accepts.
     pub fn silence_at(&self, is_first: impl Fn(Direction, &str) -> bool + Send + Sync + 'static) {
-        let state = self.state.clone();
+        let (proxies, state) = (self.proxies.clone(), self.state.clone());
         self.on_data(move |direction, text| {
             if is_first(direction, text) {
                 *state.hook.lock().unwrap() = None;
-                *state.silence.lock().unwrap() = BOTH_WAYS;
+                proxies.iter().for_each(Proxy::hold);
             }
         });
     }
 
     pub fn is_silent(&self) -> bool {
-        !self.state.silence.lock().unwrap().is_empty()
+        self.proxies.iter().all(Proxy::is_holding)
     }
 }
 
@@ -98,19 +74,16 @@ impl Drop for Network {
 }
 
 impl State {
-    /// Waits until a piece may go on, and returns what arrives.
-    fn carry(&self, direction: Direction, bytes: &[u8]) -> Vec<u8> {
-        let mut text = String::from_utf8(bytes.to_vec()).expect("the traffic is not ASCII");
+    fn edit(&self, piece: &mut Piece) {
         let hook = self.hook.lock().unwrap().clone();
-        hook.iter().for_each(|hook| hook(direction, &text));
-        let silence = self.silence.lock().unwrap();
-        drop(self.changed.wait_while(silence, |silence| silence.contains(&direction)));
+        if let Some(hook) = hook {
+            hook(piece.direction, &piece.text());
+        }
         let as_string = |port: u16| format!("${}\r\n{port}\r\n", port.to_string().len());
         for &(port, proxy) in self.ports.lock().unwrap().iter() {
-            text = text.replace(&as_string(port), &as_string(proxy));
-            text = text.replace(&format!("\n:{port}\r\n"), &format!("\n:{proxy}\r\n"));
+            piece.replace(&as_string(port), &as_string(proxy));
+            piece.replace(&format!("\n:{port}\r\n"), &format!("\n:{proxy}\r\n"));
         }
-        text.into_bytes()
     }
 }
 

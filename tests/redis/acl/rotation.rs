@@ -1,12 +1,11 @@
 //! Credentials that change while a client lives.
 
-use std::io::Write;
 use std::sync::mpsc::channel;
 
 use portalock::{Client, ClientOptions, Status, Wait};
 
 use crate::support::features::{Feature, has};
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::Proxy;
 use crate::support::{Server, field, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, sharing_client, status};
 
@@ -77,18 +76,14 @@ fn a_hold_goes_on_if_the_refusal_of_a_new_password_does_not_come() {
     set_user(&hidden, "ann", "first");
     for (server, protocol) in [(&with_users(), "3"), (&with_users(), "2"), (&hidden, "3")] {
         let (sender, dropped) = channel();
-        let port = listen("127.0.0.1", server.port(), move |near, far| {
-            let sender = sender.clone();
-            forward(&near, &far, |piece, far| far.write_all(piece));
-            forward(&far, &near, move |piece, near| {
-                let text = String::from_utf8_lossy(piece);
-                let Some((before, refusal)) = text.split_once("-WRONGPASS") else {
-                    return near.write_all(piece);
-                };
+        let proxy = Proxy::editing(server.port(), move |piece| {
+            let text = piece.text().into_owned();
+            if let Some((before, refusal)) = text.split_once("-WRONGPASS") {
                 _ = sender.send(());
-                write!(near, "{before}{}", refusal.split_once("\r\n").unwrap().1)
-            });
+                piece.bytes = [before, refusal.split_once("\r\n").unwrap().1].concat().into_bytes();
+            }
         });
+        let port = proxy.port();
         for make in [client, sharing_client] {
             let client = make(&format!("redis://ann:first@127.0.0.1:{port}?protocol={protocol}"));
             let holder = lock(&client, "jobs");

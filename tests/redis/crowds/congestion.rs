@@ -6,8 +6,8 @@ use std::time::Instant;
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
 use super::{NAME, held, meter, share_of_waiting, start};
-use crate::proxy::{Delay, Proxy};
 use crate::support::crowd::Crowd;
+use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::{Server, SetAtEnd, wait_until};
 use crate::{LONG, ms, wait};
@@ -40,7 +40,7 @@ fn check_crowd(server: &Server, url: &str, most: f64) {
 #[test]
 fn a_crowd_on_a_slow_path_gets_the_lock() {
     let server = Server::start();
-    let proxy = Proxy::delaying(server.port(), Delay { least: ms(10), most: ms(10) });
+    let proxy = Proxy::far(server.port(), ms(20));
     check_crowd(&server, &proxy.url(), COUNT as f64);
 }
 

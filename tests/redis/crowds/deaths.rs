@@ -6,7 +6,7 @@ use portalock::{LockOptions, Wait};
 
 use super::{NAME, held, meter};
 use crate::support::cut_off::Topology;
-use crate::support::network::BOTH_WAYS;
+use crate::support::proxy::BOTH_WAYS;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};

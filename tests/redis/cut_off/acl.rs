@@ -3,7 +3,7 @@
 use crate::support::Server;
 use crate::support::cut_off::{GRACE, Held, Kind, Topology, granted, pairs, side_by_side};
 use crate::support::features::{Feature, has};
-use crate::support::network::BOTH_WAYS;
+use crate::support::proxy::BOTH_WAYS;
 use crate::{lock, wait};
 
 fn restricted(server: &Server) -> Topology<'_> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use portalock::{LockOptions, Mode, Status};
 
 use crate::support::cut_off::{GRACE, Held, Kind, Topology, granted, pairs, side_by_side};
-use crate::support::network::{BOTH_WAYS, Direction};
+use crate::support::proxy::{BOTH_WAYS, Direction};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, sharing_client, status, wait};

@@ -8,7 +8,7 @@ use portalock::{Mode, Wait};
 use crate::support::cut_off::{GRACE, Held, Kind, Topology, granted, pairs, side_by_side};
 use crate::support::features::{Feature, has};
 use crate::support::locks::census;
-use crate::support::network::{BOTH_WAYS, Direction};
+use crate::support::proxy::{BOTH_WAYS, Direction};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, lone_lock, ms, sharing_client};
 

@@ -1,12 +1,11 @@
 //! What the doctor says of servers that cannot keep a hold with `reconnect`.
 
-use std::io::Write;
-
 use portalock::{Finding, Severity, Status, Wait};
 
+use crate::support::Server;
 use crate::support::locks::{client, problems};
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::{options, settle};
-use crate::support::{Server, relay};
 use crate::{LONG, failure};
 
 fn finding(url: &str, subject: &str) -> Finding {
@@ -35,18 +34,13 @@ fn the_scripts_leave_no_key_and_disturb_no_holder() {
     holder.verify(LONG).unwrap();
 }
 
-/// The relay replaces a command in the scripts by one that Redis allows only outside of them.
+/// The proxy replaces a command in the scripts by one that Redis allows only outside of them.
 #[test]
 fn a_command_that_is_refused_only_in_scripts_is_named() {
     let server = Server::with(&[]);
-    let port = relay::listen("127.0.0.1", server.port(), |near, far| {
-        relay::forward(&far, &near, |bytes, to| to.write_all(bytes));
-        relay::forward(&near, &far, |bytes, to| {
-            let text = String::from_utf8_lossy(bytes);
-            to.write_all(text.replace("call('time')", "call('save')").as_bytes())
-        });
-    });
-    let url = format!("redis://127.0.0.1:{port}");
+    let proxy =
+        Proxy::editing(server.port(), |piece| piece.replace("call('time')", "call('save')"));
+    let url = proxy.url();
     let found = finding(&url, "scripts");
     assert!(found.severity == Severity::Danger && found.found.contains("SAVE"), "{found:?}");
     let error = failure(client(&url).lock("job", options()).unwrap().acquire(Wait::For(LONG)));

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use portalock::{Lock, LockOptions, Mode, Status, Wait};
 
 use super::far_from;
-use crate::support::network::{Direction, Network};
+use crate::support::network::Network;
+use crate::support::proxy::Direction;
 use crate::support::recipes::set;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};

@@ -6,8 +6,8 @@ use std::time::Instant;
 use portalock::{Lock, LockOptions, LossReason, Mode, Status, Wait};
 
 use super::{far_from, held};
-use crate::proxy::Proxy;
 use crate::support::locks::watch;
+use crate::support::proxy::Proxy;
 use crate::support::recipes::{GRACE, options};
 use crate::support::reconnect::settled;
 use crate::support::timing::is_exact;

@@ -8,10 +8,9 @@ use std::time::Instant;
 use portalock::{Mode, Status, Wait};
 
 use super::held;
-use crate::proxy::Proxy;
 use crate::support::cut_off::{Held, Topology, granted};
 use crate::support::features::{Feature, has};
-use crate::support::network::BOTH_WAYS;
+use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::recipes::{
     GRACE, allow_recipes, await_leader, candidate, check_all, options, semaphore, set,
 };

@@ -1,6 +1,5 @@
 //! Recipes whose clients are delayed at the worst moment.
 
-use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
@@ -9,10 +8,9 @@ use std::thread::{self, sleep};
 use portalock::{LockOptions, Mode, Status, Wait};
 
 use super::held;
-use crate::proxy::Proxy;
 use crate::support::network::Network;
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settled};
-use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, ms, status};
 
@@ -26,19 +24,14 @@ struct Barrier {
 impl Barrier {
     fn at(text: &'static str, server: &Server) -> Self {
         let (is_reached, is_open) = <(Arc<AtomicBool>, Arc<AtomicBool>)>::default();
-        let flags = (is_reached.clone(), is_open.clone());
-        let port = listen("127.0.0.1", server.port(), move |near, far| {
-            let (is_reached, is_open) = flags.clone();
-            forward(&far, &near, |data, to| to.write_all(data));
-            forward(&near, &far, move |data, to| {
-                if String::from_utf8_lossy(data).contains(text) {
-                    is_reached.store(true, Ordering::SeqCst);
-                    wait_until(LONG, || is_open.load(Ordering::SeqCst));
-                }
-                to.write_all(data)
-            });
+        let (reached, open) = (is_reached.clone(), is_open.clone());
+        let proxy = Proxy::editing(server.port(), move |piece| {
+            if piece.is_request() && piece.has(text) {
+                reached.store(true, Ordering::SeqCst);
+                wait_until(LONG, || open.load(Ordering::SeqCst));
+            }
         });
-        Self { url: format!("redis://127.0.0.1:{port}"), is_reached, is_open }
+        Self { url: proxy.url(), is_reached, is_open }
     }
 
     fn await_client(&self) {

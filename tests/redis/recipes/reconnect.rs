@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use portalock::{LockOptions, LossReason, Mode, Status, Wait};
 
 use super::{await_view, held, reset};
-use crate::proxy::Proxy;
 use crate::support::locks::watch;
+use crate::support::proxy::Proxy;
 use crate::support::recipes::{await_leader, check_mixed_requests};
 use crate::support::reconnect::{GRACE, options, settled};
 use crate::support::wait_until;

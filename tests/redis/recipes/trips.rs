@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use portalock::{LockOptions, Mode, Wait};
 
 use super::{held, waiting};
-use crate::support::network::{Direction, Network};
+use crate::support::network::Network;
+use crate::support::proxy::Direction;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client};
 

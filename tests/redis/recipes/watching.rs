@@ -5,7 +5,7 @@ use std::thread::{self, sleep};
 use portalock::{LeaderWatch, LockOptions, Status, Wait};
 
 use super::{far_from, held, reset};
-use crate::proxy::Proxy;
+use crate::support::proxy::Proxy;
 use crate::support::recipes::options;
 use crate::support::{Server, reconnect, wait_until};
 use crate::{LONG, client, lock, ms, status};

@@ -5,8 +5,8 @@ use std::time::Instant;
 use portalock::{LossReason, Mode, Status, Wait};
 
 use super::{has_returned, held, settled, waiter};
-use crate::proxy::Proxy;
 use crate::support::locks::{client, lone_lock, sharing_client, watch};
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};

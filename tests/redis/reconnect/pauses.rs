@@ -1,17 +1,15 @@
 //! What lengthens the pause of a new master, and what ends it.
 
-use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, LockOptions, Mode, Status, Wait};
 
 use super::{brief, has_returned, held, is_told_first, settled, waiter};
-use crate::proxy::Proxy;
 use crate::support::locks::{census, client, sharing_client, watch};
 use crate::support::process::alone;
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::{GRACE, TIMEOUT, options, uptime};
-use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};
 
@@ -264,15 +262,12 @@ fn a_semaphore_whose_holders_are_back_is_locked_and_not_paused() {
 
 /// Returns the URL of a way to the server on which these fields of `INFO` have other names.
 fn hiding(server: &Server, fields: &'static [&str]) -> String {
-    let port = listen("127.0.0.1", server.port(), move |near, far| {
-        forward(&near, &far, |bytes, to| to.write_all(bytes));
-        forward(&far, &near, move |bytes, to| {
-            let text = String::from_utf8_lossy(bytes).into_owned();
-            let hide = |text: String, field: &&str| text.replace(field, &field.to_uppercase());
-            to.write_all(fields.iter().fold(text, hide).as_bytes())
-        });
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_reply() {
+            fields.iter().for_each(|field| piece.replace(field, &field.to_uppercase()));
+        }
     });
-    format!("redis://127.0.0.1:{port}")
+    proxy.url()
 }
 
 #[test]

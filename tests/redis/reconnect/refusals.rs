@@ -3,8 +3,8 @@
 use portalock::{Finding, Mode, Severity, Status, Wait};
 
 use super::{has_returned, held, keys, reset, settled};
-use crate::proxy::Proxy;
 use crate::support::locks::{client, lock, sharing_client, watch};
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::holds::patient;
 use crate::support::reconnect::options;
 use crate::support::{Server, wait_until};

@@ -6,8 +6,8 @@ use portalock::protocol::Names;
 use portalock::{Lock, LockOptions, Mode, Status, Wait};
 
 use super::{brief, has_returned, held, is_told_first, keys, settled, waiter};
-use crate::proxy::Proxy;
 use crate::support::locks::{census, client, lone_lock, watch};
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settle, uptime};
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};

@@ -6,11 +6,12 @@ use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
 use super::load::{expect_all, start_all};
 use crate::recovery::keep_busy;
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::settle;
 use crate::support::{Server, wait_until};
-use crate::timeouts::long_path;
 use crate::{
-    LONG, client, failure, fenced_lock, lock, logged, seldom_checked_lock, sharing_client, status,
+    LONG, client, failure, fenced_lock, lock, logged, ms, seldom_checked_lock, sharing_client,
+    status,
 };
 
 fn many(client: &Client, count: usize, options: &LockOptions) -> Vec<Lock> {
@@ -38,7 +39,7 @@ fn with_resp2_a_hundred_standbys_cost_their_client_no_hold() {
     let server = Server::start();
     let holders = many(&sharing_client(&server.url()), 100, &LockOptions::new());
     hold_all(&holders);
-    let path = long_path(server.port(), 20);
+    let path = Proxy::far(server.port(), ms(20));
     let client = sharing_client(&format!("{}?protocol=resp2", path.url()));
     let (leader, standbys) =
         (held(lock(&client, "leader")), many(&client, 100, &LockOptions::new()));
@@ -52,7 +53,7 @@ fn with_resp2_a_hundred_standbys_cost_their_client_no_hold() {
 #[test]
 fn with_resp2_many_verifications_at_once_cost_no_hold() {
     let server = Server::start();
-    let path = long_path(server.port(), 50);
+    let path = Proxy::far(server.port(), ms(50));
     let url = format!("{}?protocol=resp2", path.url());
     for (client, count) in [(sharing_client(&url), 250), (client(&url), 1)] {
         let locks = many(&client, count, &LockOptions::new());
@@ -69,7 +70,7 @@ fn with_resp2_many_verifications_at_once_cost_no_hold() {
 fn with_resp2_two_hundred_holders_return_after_a_reset() {
     let server = Server::start();
     settle(&server);
-    let path = long_path(server.port(), 40);
+    let path = Proxy::far(server.port(), ms(40));
     let mut options = LockOptions::new();
     options.reconnect(true).session_timeout(LONG / 2).unwrap();
     let locks = many(&sharing_client(&format!("{}?protocol=resp2", path.url())), 200, &options);

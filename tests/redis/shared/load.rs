@@ -1,13 +1,11 @@
 //! Many locks, channels and readers at once on a shared connection.
 
-use std::io::Write;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
-use crate::proxy::Proxy;
-use crate::support::relay::{forward, listen};
+use crate::support::proxy::Proxy;
 use crate::support::{Server, wait_until};
 use crate::{LONG, lock, lone_lock, sharing_client};
 
@@ -44,14 +42,12 @@ fn channels(server: &Server, pattern: &str) -> usize {
 
 /// The URL of a path that carries 40 Mbit/s to the server.
 fn narrow_path(server: &Server) -> String {
-    let port = listen("127.0.0.1", server.port(), |near, far| {
-        forward(&near, &far, |bytes, to| {
-            std::thread::sleep(Duration::from_nanos(200 * bytes.len() as u64));
-            to.write_all(bytes)
-        });
-        forward(&far, &near, |bytes, to| to.write_all(bytes));
+    let proxy = Proxy::editing(server.port(), |piece| {
+        if piece.is_request() {
+            std::thread::sleep(Duration::from_nanos(200 * piece.bytes.len() as u64));
+        }
     });
-    server.tcp_url().replace(&format!(":{}", server.port()), &format!(":{port}"))
+    server.tcp_url().replace(&format!(":{}", server.port()), &format!(":{}", proxy.port()))
 }
 
 #[test]

@@ -1,38 +1,8 @@
-//! Connections that lead through the test to a server.
-
-use std::cell::RefCell;
+//! Connections that lead through the bench to a server.
 use std::io::{Read, Result};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::os::fd::AsFd;
+use std::net::{Shutdown, TcpStream};
 
-thread_local! {
-    static SOCKETS: RefCell<Vec<Kept>> = const { RefCell::new(Vec::new()) };
-}
-
-/// A socket of any kind. The standard library offers `shutdown` only for streams.
-struct Kept(TcpStream);
-
-impl Drop for Kept {
-    fn drop(&mut self) {
-        // Closing the descriptor alone would not wake a thread that waits in `accept`.
-        let _ = self.0.shutdown(Shutdown::Both);
-    }
-}
-
-/// Keeps a socket open until this thread ends, and then shuts it down. Each test has its own thread.
-pub fn end_with_thread(socket: impl AsFd) {
-    let own = socket.as_fd().try_clone_to_owned().unwrap();
-    SOCKETS.with_borrow_mut(|sockets| sockets.push(Kept(own.into())));
-}
-
-/// Calls `take` with each new connection, and returns the port. Like a server, the port ends with the calling thread.
-pub fn accept(address: &str, take: impl FnMut(TcpStream) + Send + 'static) -> u16 {
-    let listener = TcpListener::bind((address, 0)).unwrap();
-    let port = listener.local_addr().unwrap().port();
-    end_with_thread(&listener);
-    std::thread::spawn(move || listener.incoming().map_while(Result::ok).for_each(take));
-    port
-}
+use crate::listener::accept;
 
 /// Calls `join` for each new connection, with the stream to the client and the one to the server at
 /// port `behind`. Returns the port for the clients, which ends with the calling thread.
