@@ -1,11 +1,10 @@
 //! The numbers in `docs/choosing.md`: the arithmetic of its examples, and what it promises of the
 //! options.
 
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use portalock::protocol::{HoldTimeouts, drift_in};
-use portalock::{Client, ClientOptions, Lock, LockOptions, Status};
+use portalock::{Client, ClientOptions, LockOptions, Status};
 
 use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::timing::at_most;
@@ -14,14 +13,6 @@ use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, ms, status, wait};
 
 const PAGE: &str = include_str!("../../docs/choosing.md");
-/// Extra time for a busy machine.
-const SLACK: Duration = ms(2_000);
-
-fn lock_with_unavailable_timeout(url: &str, unavailable: u64) -> Lock {
-    let mut options = LockOptions::new();
-    options.unavailable_timeout(ms(unavailable)).unwrap();
-    client(url).lock("jobs", options).unwrap()
-}
 
 /// Reads a cell such as `0.75 s`.
 fn milliseconds(cell: &str) -> Option<u64> {
@@ -51,58 +42,33 @@ fn the_example_settings_are_valid_and_add_up() {
     assert_eq!(rows, 4);
 }
 
-/// Checks how long a stopped holder blocks a waiter that comes after the stop, or that already
-/// waits.
-fn check_reap_time(unavailable: u64, waits_already: bool, bounds: Range<Duration>) {
-    let server = Server::start();
-    let options = format!("unavailable_ms={unavailable}");
-    let mut holder = Worker::spawn_with(&server.url(), "jobs", &[&options]);
-    let mut waiter = Worker::spawn_with(&server.url(), "jobs", &[&options]);
-    holder.expect("x", "got x");
-    if waits_already {
-        waiter.tell("x 20000");
-        server.await_waiters("jobs", 1);
-        std::thread::sleep(ms(300));
-    }
-    holder.stop();
-    let begun = Instant::now();
-    if !waits_already {
-        // A single attempt is enough to reap the holder.
-        waiter.tell("try");
-    }
-    waiter.await_line("got x", LONG);
-    let took = begun.elapsed();
-    assert!((bounds.start..at_most(bounds.end)).contains(&took), "{unavailable} ms: {took:?}");
-}
-
-#[test]
-fn a_stopped_holder_is_reaped_in_the_documented_time() {
-    for unavailable in [200, 1_000] {
-        let least = ms(unavailable);
-        check_reap_time(unavailable, false, least..least + SLACK);
-        check_reap_time(unavailable, true, least..least * 2 + SLACK);
-    }
-}
-
 /// The page promises this if the interval is at most half of `unavailable_timeout`.
 #[test]
 fn a_cut_off_holder_learns_its_loss_before_the_next_grant() {
     let server = Server::start();
-    for phase in [0, 80, 160, 240] {
+    let mut explicit = LockOptions::new();
+    explicit.unavailable_timeout(ms(1_000)).unwrap();
+    let phases = [0, 80, 160, 240].map(|phase| ("health_ms=250", explicit.clone(), phase));
+    for (interval, options, phase) in
+        phases.into_iter().chain([("health_ms=200", LockOptions::new(), 0)])
+    {
         let proxy = Proxy::before(server.port());
-        let mut holder = Worker::spawn_with(&proxy.url(), "jobs", &["health_ms=250"]);
-        let next = lock_with_unavailable_timeout(&server.url(), 1_000);
+        let mut holder = Worker::spawn_with(&proxy.url(), "jobs", &[interval]);
+        let next = client(&server.url()).lock("jobs", options).unwrap();
         holder.expect("x", "got x");
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| next.acquire(wait(20_000)).map(|()| Instant::now()));
             server.await_waiters("jobs", 1);
             std::thread::sleep(ms(300 + phase));
             proxy.swallow(BOTH_WAYS);
+            let since = Instant::now();
             holder.await_line("lost", LONG);
             let told = Instant::now();
             let passed = waiting.join().unwrap().unwrap();
             assert!(told < passed, "{:?} too late", told - passed);
+            assert!(passed - since < at_most(ms(6_000)), "{:?}", passed - since);
         });
+        assert!(next.is_held());
     }
 }
 

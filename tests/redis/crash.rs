@@ -1,14 +1,15 @@
-//! Processes that are killed or stopped while they hold a lock or wait for it.
+//! Processes that are killed while they hold a lock or wait for it.
 
 use std::time::{Duration, Instant};
 
 use portalock::{Client, Holder, LockOptions, State, Wait};
 
+use crate::queue::Queue;
 use crate::support::dice::Dice;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, client, lone_lock, ms, soon, wait};
+use crate::{LONG, client, ms, soon, wait};
 
 const KILLS: usize = 200;
 const CROWD: usize = 5;
@@ -128,114 +129,27 @@ fn a_queue_survives_two_hundred_kills() {
 }
 
 #[test]
-fn the_first_waiter_follows_a_killed_holder() {
-    let server = Server::start();
-    let mut holder = Worker::spawn(&server.url(), "jobs");
-    holder.expect("x 5000", "got x");
-    let next = lone_lock(&server.url(), "jobs");
-    std::thread::scope(|scope| {
-        let waiter = scope.spawn(|| {
-            next.acquire(wait(10_000)).unwrap();
-            Instant::now()
-        });
-        server.await_waiters("jobs", 1);
-        std::thread::sleep(ms(100));
+fn the_first_waiter_that_survives_follows_a_killed_holder() {
+    // The number of queues, the waiters of each, the milliseconds in which they come to rest, and how many die with the holder.
+    for (count, waiters, rest, killed, limit) in [
+        (1, 1, 0, 0, LIMIT),
+        (1, 3, 5_000, 1, LIMIT_OF_TWO),
+        // The waiters in the line notice at different times that the lock channel is empty. The first one comes all the same.
+        (6, 5, 4_000, 2, LIMIT_OF_ALL),
+    ] {
+        let mut queues: Vec<_> = (0..count).map(|_| Queue::new(waiters)).collect();
+        std::thread::sleep(ms(rest));
         let since = Instant::now();
-        holder.kill();
-        let took = waiter.join().unwrap() - since;
-        println!("next after {took:?}");
-        assert!(took < at_most(LIMIT), "{took:?}");
-    });
-}
-
-#[test]
-fn a_resting_queue_outlives_its_holder_and_first_waiter() {
-    let server = Server::start();
-    let mut holder = Worker::spawn(&server.url(), "jobs");
-    holder.expect("x 5000", "got x");
-    let mut behind = Vec::new();
-    for members in 2..=4 {
-        let mut worker = Worker::spawn(&server.url(), "jobs");
-        worker.tell("x 60000");
-        server.await_waiters("jobs", members - 1);
-        behind.push(worker);
+        for queue in &mut queues {
+            queue.holder.kill();
+            queue.waiters[..killed].iter_mut().for_each(Worker::kill);
+        }
+        queues.iter().for_each(|queue| _ = queue.waiters[killed].await_line("got x", LONG));
+        let took = since.elapsed();
+        assert!(took < at_most(limit), "{took:?} after {killed} waiters were killed");
+        std::thread::sleep(ms(100));
+        assert!(queues.iter().all(Queue::is_silent), "out of turn");
     }
-    // Leave the later waiters time to come to rest.
-    std::thread::sleep(ms(5_000));
-    holder.kill();
-    behind[0].kill();
-    let took = behind[1].await_line("got x", LONG);
-    println!("next after {took:?}");
-    assert!(took < at_most(LIMIT_OF_TWO), "{took:?}");
-    assert!(behind[2].is_silent(ms(100)));
-}
-
-/// The waiters in the line notice at different times that the lock channel is empty. The first one comes all the same.
-#[test]
-fn a_resting_line_keeps_its_order_when_all_before_it_die() {
-    let server = Server::start();
-    let queue = |name: &String| -> Vec<Worker> {
-        let member = |number: u64| {
-            let mut worker = Worker::spawn(&server.url(), name);
-            worker.tell("x 60000");
-            if number == 0 {
-                // A count would also show a join that fails, as the first one does with RESP2.
-                worker.await_line("got x", LONG);
-            }
-            server.await_waiters(name, number);
-            worker
-        };
-        (0..6).map(member).collect()
-    };
-    let names: Vec<_> = (0..6).map(|number| format!("jobs {number}")).collect();
-    let mut queues: Vec<_> = names.iter().map(queue).collect();
-    std::thread::sleep(ms(4_000));
-    for queue in &mut queues {
-        queue[..3].iter_mut().for_each(Worker::kill);
-    }
-    for queue in &queues {
-        let took = queue[3].await_line("got x", LONG);
-        println!("next after {took:?}");
-        assert!(took < at_most(LIMIT_OF_ALL), "{took:?}");
-        assert!(queue[4..].iter().all(|later| later.is_silent(ms(50))), "out of turn");
-    }
-}
-
-#[test]
-fn a_stopped_holder_keeps_the_lock_until_it_is_reaped() {
-    let server = Server::start();
-    let mut holder = Worker::spawn(&server.url(), "jobs");
-    holder.expect("x 5000", "got x");
-    holder.stop();
-    let next = lone_lock(&server.url(), "jobs");
-    let begun = Instant::now();
-    next.acquire(wait(15_000)).unwrap();
-    let took = begun.elapsed();
-    println!("next after {took:?}");
-    assert!((crate::PASSED.start..at_most(crate::PASSED.end)).contains(&took), "{took:?}");
-    holder.cont();
-    holder.await_line("lost", LONG);
-    holder.expect("r", "Lost");
-    holder.expect("r", "NotHeld");
-}
-
-#[test]
-fn a_stopped_waiter_does_not_block_later_waiters() {
-    let server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
-    holder.acquire(wait(5_000)).unwrap();
-    let mut stopped = Worker::spawn(&server.url(), "jobs");
-    stopped.tell("x 60000");
-    server.await_waiters("jobs", 1);
-    std::thread::sleep(ms(100));
-    stopped.stop();
-    let mut next = Worker::spawn(&server.url(), "jobs");
-    next.tell("x 20000");
-    assert!(wait_until(LONG, || server.members("jobs") == 3));
-    holder.release().unwrap();
-    let took = next.await_line("got x", LONG);
-    println!("next after {took:?}");
-    assert!(took < at_most(ms(5_000)), "{took:?}");
 }
 
 /// A counted member dies while another joins. The count stays the same, and only another ping can

@@ -8,7 +8,7 @@ use portalock::{LossReason, Status, Wait};
 use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::timing::{at_most, is_exact};
 use crate::support::{Server, wait_until};
-use crate::{LONG, checked_lock, ms, patient_checked_lock, soon};
+use crate::{LONG, checked_lock, ms, patient_checked_lock};
 
 /// The holder is told within the interval and the deadline.
 fn check_report(interval: u64) {
@@ -61,21 +61,4 @@ fn health_checks_keep_their_interval() {
     let before = published(&server);
     std::thread::sleep(ms(500));
     assert_eq!(published(&server), before);
-}
-
-/// The replies to health checks come late, but before the deadline.
-#[test]
-fn server_pauses_below_the_deadline_cost_no_lock() {
-    let server = Server::start();
-    let lock = checked_lock(&server.url(), "health", 1_000);
-    lock.acquire(Wait::Default).unwrap();
-    for _ in 0..8 {
-        server.stop();
-        std::thread::sleep(ms(300));
-        server.cont();
-        std::thread::sleep(ms(50));
-    }
-    assert!(lock.is_held());
-    lock.release().unwrap();
-    assert!(wait_until(soon(), || server.members("health") == 0));
 }

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use portalock::{Lock, Loss, LossReason, Status, Wait};
 
+use crate::queue::Queue;
 use crate::support::locks::watch;
-use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, soon, status, wait};
 
@@ -80,28 +80,19 @@ fn a_server_crash_loses_all_its_locks() {
 
 #[test]
 fn waiters_get_the_lock_after_a_server_restart() {
-    let mut server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
-    holder.acquire(wait(5_000)).unwrap();
-    let mut waiters: Vec<_> = (0..3).map(|_| Worker::spawn(&server.url(), "jobs")).collect();
-    for (number, waiter) in waiters.iter_mut().enumerate() {
-        waiter.tell("x 20000");
-        server.await_waiters("jobs", 1 + number as u64);
+    for (waiters, is_long_outage) in [(3, false), (1, true)] {
+        let mut queue = Queue::new(waiters);
+        queue.server.kill();
+        if is_long_outage {
+            let down = status(lone_lock(&queue.server.url(), "jobs").acquire(wait(300)));
+            assert!(matches!(down, Status::Unreachable | Status::Refused), "{down:?}");
+            std::thread::sleep(ms(700));
+        }
+        queue.server.restart();
+        queue.serve_in_any_order();
+        queue.holder.await_line("lost", LONG);
+        queue.holder.expect("release", "Lost");
     }
-    std::thread::sleep(ms(100));
-    let restarted = Instant::now();
-    server.restart();
-    // Each waiter reconnects at its own time, so their order is open. But they hold one by one.
-    for served in 0..3 {
-        let mut next = None;
-        wait_until(LONG, || {
-            next = waiters.iter().position(|waiter| waiter.line(ms(0)).is_some());
-            next.is_some()
-        });
-        let mut next = waiters.remove(next.unwrap_or_else(|| panic!("{served} served, no more")));
-        next.expect("r", "released");
-    }
-    println!("all served {:?} after the restart began", restarted.elapsed());
 }
 
 #[test]

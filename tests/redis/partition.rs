@@ -7,7 +7,7 @@ use crate::support::proxy::{BOTH_WAYS, Proxy, SILENCES};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, lone_lock, ms, soon, together, wait};
+use crate::{LONG, lone_lock, ms, together, wait};
 
 const INTERVALS: [u64; 3] = [200, 500, 2_000];
 /// Extra time in milliseconds for the report to reach the test.
@@ -70,54 +70,6 @@ fn a_holder_learns_of_silence_in_either_direction() {
         proxy.swallow(silence);
     }
     assert_told(&mut all, since);
-}
-
-/// If the interval is well below the `unavailable_timeout`, the holder knows of its loss before a
-/// waiter can reap it.
-#[test]
-fn frequent_checks_report_a_loss_before_the_next_grant() {
-    let server = Server::start();
-    let proxy = Proxy::before(server.port());
-    let mut holder = Worker::spawn_with(&proxy.url(), "jobs", &["health_ms=200"]);
-    holder.expect("x", "got x");
-    let next = lone_lock(&server.url(), "jobs");
-    std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| {
-            next.acquire(wait(15_000)).unwrap();
-            Instant::now()
-        });
-        server.await_waiters("jobs", 1);
-        std::thread::sleep(ms(300));
-        proxy.swallow(BOTH_WAYS);
-        let since = Instant::now();
-        holder.await_line("lost", LONG);
-        let told = Instant::now();
-        let granted = waiting.join().unwrap();
-        println!("told after {:?}, granted after {:?}", told - since, granted - since);
-        assert!(told < granted);
-        assert!(granted - since < at_most(ms(6_000)));
-    });
-    assert!(next.is_held());
-}
-
-#[test]
-fn a_silence_below_the_deadline_costs_no_lock() {
-    let server = Server::start();
-    let proxy = Proxy::before(server.port());
-    let mut holder = Worker::spawn_with(&proxy.url(), "jobs", &["health_ms=2000"]);
-    holder.expect("x", "got x");
-    let mut waiter = Worker::spawn(&proxy.url(), "jobs");
-    waiter.tell("x 30000");
-    server.await_waiters("jobs", 1);
-    for _ in 0..4 {
-        proxy.hold();
-        std::thread::sleep(ms(500));
-        proxy.resume();
-        std::thread::sleep(ms(300));
-    }
-    assert!(waiter.is_silent(ms(100)));
-    holder.expect("r", "released");
-    waiter.await_line("got x", soon());
 }
 
 #[test]

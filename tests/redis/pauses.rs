@@ -2,138 +2,93 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use portalock::Wait;
 
+use crate::queue::Queue;
+use crate::support::cut_off::side_by_side;
 use crate::support::proxy::Proxy;
-use crate::support::timing::at_most;
 use crate::support::worker::Worker;
-use crate::support::{Server, wait_until};
-use crate::{LONG, lone_lock, ms, wait};
+use crate::support::{Server, signal, stop, wait_until};
+use crate::{LONG, lone_lock, ms, soon, wait};
 
-/// A holder and two waiters, in this order. Their long `unavailable_timeout` keeps them from
-/// reaping each other.
-fn queue(server: &Server) -> [Worker; 3] {
-    let mut workers = [(); 3].map(|()| {
-        let patient = "unavailable_ms=5000";
-        Worker::spawn_with(&server.url(), "jobs", &[patient])
-    });
-    workers[0].expect("x 5000", "got x");
-    for (number, worker) in workers.iter_mut().enumerate().skip(1) {
-        worker.tell("x 60000");
-        server.await_waiters("jobs", number as u64);
-        std::thread::sleep(ms(100));
-    }
-    workers
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Victim {
+    /// One process. The holder has the number 0.
+    Member(usize),
+    AllMembers,
+    Server,
+    /// The path between all members and the server.
+    Network,
 }
 
-/// Checks that each worker gets the lock in its turn.
-fn check_order(workers: &mut [Worker; 3]) {
-    for number in 0..3 {
-        assert!(workers[number..].iter().all(|worker| worker.is_silent(ms(20))));
-        workers[number].expect("r", "released");
-        if let Some(next) = workers.get(number + 1) {
-            next.await_line("got x", LONG);
-        }
-    }
-}
+const DEFAULT: &[&str] = &[];
+/// Such members do not reap each other in a short pause.
+const PATIENT: &[&str] = &["unavailable_ms=5000"];
+/// A health check has 1 s to come back, so a long pause of the server would cost a checked holder the lock.
+const UNCHECKED: &[&str] = &["health_ms=0"];
+const EVERY_SECOND: &[&str] = &["health_ms=1000"];
+const EVERY_TWO_SECONDS: &[&str] = &["health_ms=2000"];
+
+/// The victim; the milliseconds of each pause, and those after it; the options of the holder, and those of each waiter.
+type Row = (Victim, &'static [(u64, u64)], &'static [&'static [&'static str]]);
+
+const HARMLESS: [Row; 14] = [
+    (Victim::Member(0), &[(100, 0)], &[PATIENT; 3]),
+    (Victim::Member(1), &[(100, 0)], &[PATIENT; 3]),
+    (Victim::Member(2), &[(100, 0)], &[PATIENT; 3]),
+    (Victim::Member(0), &[(1_000, 0)], &[PATIENT; 3]),
+    (Victim::Member(1), &[(1_000, 0)], &[PATIENT; 3]),
+    (Victim::Member(2), &[(1_000, 0)], &[PATIENT; 3]),
+    // While the lock is held, no member reaps a waiter in the middle of the queue.
+    (Victim::Member(2), &[(1_000, 0)], &[DEFAULT; 4]),
+    (Victim::AllMembers, &[(7_000, 0)], &[PATIENT; 3]),
+    (Victim::Server, &[(100, 0)], &[PATIENT; 3]),
+    (Victim::Server, &[(1_000, 0)], &[PATIENT; 3]),
+    (Victim::Server, &[(10_000, 0)], &[UNCHECKED; 3]),
+    // In the next rows, the replies to health checks come late, but before the deadline.
+    (Victim::Server, &[(300, 50); 8], &[EVERY_SECOND]),
+    (Victim::Server, &[(100, 900), (600, 900), (100, 900), (600, 900)], &[EVERY_TWO_SECONDS; 3]),
+    (Victim::Network, &[(500, 300); 4], &[EVERY_TWO_SECONDS, DEFAULT]),
+];
 
 #[test]
-fn a_paused_member_keeps_its_lock_or_place() {
-    for pause in [100, 1_000] {
-        for who in 0..3 {
-            let server = Server::start();
-            let mut workers = queue(&server);
-            workers[who].stop();
-            std::thread::sleep(ms(pause));
-            workers[who].cont();
-            check_order(&mut workers);
-        }
-    }
-}
-
-#[test]
-fn all_paused_members_keep_their_lock_or_place() {
-    let server = Server::start();
-    let mut workers = queue(&server);
-    workers.iter().for_each(Worker::stop);
-    std::thread::sleep(ms(7_000));
-    workers.iter().for_each(Worker::cont);
-    check_order(&mut workers);
-}
-
-#[test]
-fn a_server_pause_costs_no_lock_and_no_place() {
-    for pause in [100, 1_000, 10_000] {
+fn harmless_pauses_cost_no_lock_and_no_place() {
+    side_by_side(&HARMLESS, |(victim, pauses, members), _| {
         let server = Server::start();
-        // A health check has 1 s to come back, so the longest pause would cost a checked holder the
-        // lock.
-        let mut workers = match pause {
-            10_000 => {
-                let mut workers =
-                    [(); 3].map(|()| Worker::spawn_with(&server.url(), "jobs", &["health_ms=0"]));
-                workers[0].expect("x 5000", "got x");
-                workers[1].tell("x 60000");
-                server.await_waiters("jobs", 1);
-                std::thread::sleep(ms(100));
-                workers[2].tell("x 60000");
-                server.await_waiters("jobs", 2);
-                std::thread::sleep(ms(100));
-                workers
-            }
-            _ => queue(&server),
+        let proxy = Proxy::before(server.port());
+        let url = if victim == Victim::Network { proxy.url() } else { server.url() };
+        let mut queue = Queue::held_at(url, server, members[0]);
+        for options in &members[1..] {
+            queue.add_waiter(options);
+            std::thread::sleep(ms(100));
+        }
+        let stopped = match victim {
+            Victim::Member(number) => vec![queue.members().nth(number).unwrap().pid()],
+            Victim::AllMembers => queue.members().map(Worker::pid).collect(),
+            Victim::Server => vec![queue.server.pid()],
+            Victim::Network => vec![],
         };
-        server.stop();
-        std::thread::sleep(ms(pause));
-        server.cont();
-        check_order(&mut workers);
-    }
-}
-
-#[test]
-fn a_holder_paused_for_ten_seconds_loses_its_lock() {
-    let server = Server::start();
-    let mut holder = Worker::spawn(&server.url(), "jobs");
-    holder.expect("x 5000", "got x");
-    let mut next = Worker::spawn(&server.url(), "jobs");
-    next.tell("x 60000");
-    assert!(wait_until(LONG, || server.members("jobs") == 2));
-    holder.stop();
-    let took = next.await_line("got x", LONG);
-    assert!(took < at_most(ms(6_000)), "{took:?}");
-    std::thread::sleep(ms(10_000).saturating_sub(took));
-    holder.cont();
-    holder.await_line("lost", LONG);
-    holder.expect("r", "Lost");
-    next.expect("r", "released");
-}
-
-#[test]
-fn a_paused_waiter_is_passed_over_and_served_later() {
-    let server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
-    holder.acquire(Wait::Default).unwrap();
-    let mut paused = Worker::spawn(&server.url(), "jobs");
-    paused.tell("x 60000");
-    server.await_waiters("jobs", 1);
-    std::thread::sleep(ms(100));
-    paused.stop();
-    let next = lone_lock(&server.url(), "jobs");
-    std::thread::scope(|scope| {
-        let acquire = scope.spawn(|| next.acquire(wait(20_000)));
-        assert!(wait_until(LONG, || server.members("jobs") == 3));
-        holder.release().unwrap();
-        acquire.join().unwrap().unwrap();
+        for &(pause, after) in pauses {
+            stopped.iter().for_each(|pid| stop(*pid));
+            proxy.hold();
+            std::thread::sleep(ms(pause));
+            proxy.resume();
+            stopped.iter().for_each(|pid| signal(*pid, libc::SIGCONT));
+            std::thread::sleep(ms(after));
+        }
+        std::thread::sleep(ms(100));
+        assert!(queue.is_silent());
+        queue.holder.expect("held", "true");
+        queue.holder.expect("r", "released");
+        let released = Instant::now();
+        queue.serve(0..members.len() - 1);
+        // After a long pause, the waiters may have to reconnect first.
+        if pauses.iter().all(|(pause, _)| *pause <= 1_000) {
+            assert!(released.elapsed() < soon(), "{:?}", released.elapsed());
+        }
     });
-    paused.cont();
-    assert_eq!(
-        paused.line(ms(300)),
-        None,
-        "granted twice; the other lock is held: {:?}",
-        next.is_held()
-    );
-    next.release().unwrap();
-    paused.await_line("got x", LONG);
 }
 
 /// The path of a waiter stops instead of its process, and delivers a `left` event late. In the

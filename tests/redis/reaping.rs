@@ -10,23 +10,55 @@ use crate::support::proxy::BOTH_WAYS;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, client, logged, lone_lock, ms, soon, wait};
+use crate::{LONG, PASSED, client, logged, lone_lock, ms, soon, wait};
 
+/// When the waiter comes to a holder that is stopped.
+#[derive(Clone, Copy, Debug)]
+enum Comes {
+    /// So many milliseconds before the stop.
+    Before(u64),
+    /// After the stop, with this order.
+    After(&'static str),
+}
+
+/// `docs/choosing.md` promises the times for an `unavailable_timeout`. Their upper bounds have 2 s of slack.
 #[test]
-fn a_stopped_holder_is_reaped_and_told_later() {
-    let server = Server::start();
-    let mut holder = Worker::spawn(&server.url(), "reaped");
-    holder.expect("x", "got x");
-    holder.stop();
-    let lock = lone_lock(&server.url(), "reaped");
-    let begun = Instant::now();
-    lock.acquire(Wait::For(LONG)).unwrap();
-    let took = begun.elapsed();
-    assert!((crate::PASSED.start..at_most(crate::PASSED.end)).contains(&took), "{took:?}");
-    holder.cont();
-    holder.await_line("lost", LONG);
-    holder.expect("r", "Lost");
-    assert!(lock.is_held());
+fn a_stopped_holder_is_reaped_in_the_documented_time_and_told_later() {
+    // The options of both, the waiter, the time until its grant, and the least time for which the holder is stopped.
+    let rows: [(&[&str], _, _, _); 6] = [
+        (&[], Comes::After("x 20000"), (PASSED.start, PASSED.end), 0),
+        (&[], Comes::Before(0), (ms(0), ms(6_000)), 10_000),
+        (&["unavailable_ms=200"], Comes::After("try"), (ms(200), ms(2_200)), 0),
+        (&["unavailable_ms=200"], Comes::Before(300), (ms(200), ms(2_400)), 0),
+        (&["unavailable_ms=1000"], Comes::After("try"), (ms(1_000), ms(3_000)), 0),
+        (&["unavailable_ms=1000"], Comes::Before(300), (ms(1_000), ms(4_000)), 0),
+    ];
+    side_by_side(&rows, |(options, comes, (least, most), stopped), name| {
+        let server = Server::start();
+        let [mut holder, mut waiter] =
+            [(); 2].map(|()| Worker::spawn_with(&server.url(), name, options));
+        holder.expect("x", "got x");
+        waiter.expect("ready", "ready");
+        if let Comes::Before(earlier) = comes {
+            waiter.tell("x 20000");
+            server.await_waiters(name, 1);
+            std::thread::sleep(ms(earlier));
+        }
+        holder.stop();
+        let begun = Instant::now();
+        if let Comes::After(order) = comes {
+            waiter.tell(order);
+        }
+        waiter.await_line("got x", LONG);
+        let took = begun.elapsed();
+        assert!((least..at_most(most)).contains(&took), "{took:?}");
+        std::thread::sleep(ms(stopped).saturating_sub(took));
+        holder.cont();
+        holder.await_line("lost", LONG);
+        holder.expect("r", "Lost");
+        holder.expect("r", "NotHeld");
+        waiter.expect("r", "released");
+    });
 }
 
 #[test]

@@ -48,20 +48,19 @@ fn idle_clients_do_not_notice_a_restart() {
     let mut server = Server::start();
     for url in [server.url(), server.tcp_url()] {
         let client = client(&url);
-        let (one, two) = (lock(&client, "jobs"), lock(&client, "other"));
-        // The restart ends both connections of the pool.
-        for lock in [&one, &two] {
-            lock.acquire(Wait::Default).unwrap();
+        let mut locks = [lock(&client, "jobs"), lock(&client, "other")];
+        // Each restart ends both connections of the pool.
+        locks.iter().for_each(|lock| lock.acquire(Wait::Default).unwrap());
+        for _ in 0..3 {
+            locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+            server.restart();
+            // A dead connection does not count as the one attempt, neither for a used lock nor for a new one.
+            locks[0] = lock(&client, "jobs");
+            let begun = Instant::now();
+            locks.iter().for_each(|lock| lock.try_acquire().unwrap());
+            assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
+            assert!(locks.iter().all(Lock::is_held));
         }
-        for lock in [&one, &two] {
-            lock.release_wait(LONG).unwrap();
-        }
-        server.restart();
-        let begun = Instant::now();
-        for lock in [&one, &two] {
-            lock.try_acquire().unwrap();
-        }
-        assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
     }
 }
 
@@ -177,8 +176,11 @@ fn a_full_server_keeps_its_members_and_new_clients_wait() {
 
 /// Locks consist of subscriptions and messages, so they work on a server that refuses writes. Only
 /// the fencing token is a key.
-fn assert_waits_for_writes(server: &Server, mend: impl FnOnce()) {
+fn assert_waits_for_writes(server: &Server, refusal: &str, mend: impl FnOnce()) {
     let client = client(&server.url());
+    let error = failure(fenced_lock(&client, "plain").acquire(wait(300)));
+    assert!(error.status() == Status::Server && error.message().contains(refusal), "{error}");
+    assert!(wait_until(LONG, || server.members("plain") == 0));
     let (plain, next) = (lock(&client, "plain"), lock(&client, "plain"));
     plain.acquire(Wait::For(soon())).unwrap();
     std::thread::scope(|scope| {
@@ -199,7 +201,9 @@ fn assert_waits_for_writes(server: &Server, mend: impl FnOnce()) {
 fn without_free_memory_only_fenced_acquires_wait() {
     needs!(SubscribeWhenFull);
     let server = Server::with(&[("maxmemory", "100kb"), ("maxmemory-policy", "noeviction")]);
-    assert_waits_for_writes(&server, || server.run::<()>(&["CONFIG", "SET", "maxmemory", "0"]));
+    assert_waits_for_writes(&server, "OOM", || {
+        server.run::<()>(&["CONFIG", "SET", "maxmemory", "0"])
+    });
 }
 
 #[test]
@@ -218,7 +222,15 @@ fn without_persistence_only_fenced_acquires_wait() {
         assert!(wait_until(LONG, done));
     };
     save("err");
-    assert_waits_for_writes(&server, || {
+    // Such a server refuses even a ping. That is an answer, too.
+    client(&server.url()).ping(LONG).unwrap();
+    let checked = lone_lock(&server.url(), "checked");
+    checked.acquire(wait(5_000)).unwrap();
+    std::thread::sleep(ms(700));
+    checked.check().unwrap();
+    std::thread::sleep(ms(700));
+    checked.release().unwrap();
+    assert_waits_for_writes(&server, "MISCONF", || {
         std::fs::remove_dir(&dump).unwrap();
         save("ok");
     });

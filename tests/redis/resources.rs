@@ -85,21 +85,6 @@ fn a_waiter_that_gives_up_returns_its_connection() {
 }
 
 #[test]
-fn dead_pooled_connections_cause_no_error_after_a_restart() {
-    let mut server = Server::start();
-    let client = client(&server.url());
-    for _ in 0..3 {
-        let lock = lock(&client, "jobs");
-        lock.acquire(wait(5_000)).unwrap();
-        lock.release_wait(LONG).unwrap();
-        server.restart();
-    }
-    let lock = lock(&client, "jobs");
-    lock.try_acquire().unwrap(); // a dead pooled connection does not count as the one attempt
-    assert!(lock.is_held());
-}
-
-#[test]
 fn pooled_connections_that_the_server_ends_are_replaced() {
     let server = Server::start();
     let client = client(&server.url());

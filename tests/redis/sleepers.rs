@@ -1,10 +1,11 @@
 //! Members of a queue that stop for a while. The others go on, and a waiter that was stopped keeps
 //! its place.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use portalock::State;
 
+use crate::queue::Queue;
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -14,57 +15,6 @@ use crate::{LONG, client, ms, soon, together};
 /// The longest time until a silent member is reaped: a ping, the 4.5 s that it announces, the
 /// rest of later waiters, and slack.
 const REAPED: Duration = Duration::from_secs(10);
-
-/// A holder and its waiters, in their order.
-struct Queue {
-    server: Server,
-    holder: Worker,
-    waiters: Vec<Worker>,
-}
-
-impl Queue {
-    fn new(waiters: u64) -> Self {
-        Self::with(waiters, &[])
-    }
-
-    fn with(count: u64, options: &[&str]) -> Self {
-        let server = Server::start();
-        let mut holder = Worker::spawn_with(&server.url(), "jobs", options);
-        holder.expect("x", "got x");
-        let mut waiters = Vec::new();
-        for number in 0..count {
-            let mut waiter = Worker::spawn_with(&server.url(), "jobs", options);
-            waiter.tell("x 60000");
-            server.await_waiters("jobs", 1 + number);
-            waiters.push(waiter);
-        }
-        std::thread::sleep(ms(100));
-        Self { server, holder, waiters }
-    }
-
-    /// Waits until the first of these waiters holds the lock, and the others wait behind it.
-    fn await_order(&self, order: &[usize]) {
-        let client = client(&self.server.url());
-        let wanted: Vec<_> = order.iter().map(|number| self.waiters[*number].pid()).collect();
-        let mut found = Vec::new();
-        let came = wait_until(LONG, || {
-            let holders = client.holders("jobs", ms(2_000)).unwrap_or_default();
-            found = holders.iter().map(|holder| holder.pid.unwrap_or(0) as i32).collect();
-            found == wanted && holders[0].state == State::Held
-        });
-        assert!(came, "{found:?} instead of {wanted:?}");
-    }
-
-    /// Lets these waiters hold and release the lock in this order.
-    fn serve(&mut self, order: &[usize]) {
-        for number in order {
-            let waiter = &mut self.waiters[*number];
-            waiter.await_line("got x", LONG);
-            waiter.expect("r", "released");
-        }
-        assert!(wait_until(soon(), || self.server.members("jobs") == 0));
-    }
-}
 
 fn pause(worker: &Worker, span: u64) {
     worker.stop();
@@ -86,19 +36,37 @@ fn a_briefly_paused_holder_keeps_its_lock_or_is_told() {
         queue.waiters[0].expect("r", "released");
     } else {
         queue.holder.expect("r", "released");
-        queue.serve(&[0]);
+        queue.serve([0]);
     }
 }
 
-/// While the lock is held, no member reaps a waiter in the middle of the queue.
 #[test]
-fn a_short_pause_of_a_middle_waiter_delays_no_other() {
-    let mut queue = Queue::new(3);
-    pause(&queue.waiters[1], 1_000);
-    queue.holder.expect("r", "released");
-    let begun = Instant::now();
-    queue.serve(&[0, 1, 2]);
-    assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
+fn a_newcomer_passes_a_stopped_waiter_that_is_served_later() {
+    let mut queue = Queue::new(1);
+    queue.waiters[0].stop();
+    let mut next = Worker::spawn(&queue.server.url(), "jobs");
+    next.tell("x 20000");
+    assert!(wait_until(LONG, || queue.server.members("jobs") == 3));
+    queue.holder.expect("release", "released");
+    let took = next.await_line("got x", LONG);
+    assert!(took < at_most(ms(5_000)), "{took:?}");
+    queue.waiters[0].cont();
+    assert!(queue.waiters[0].is_silent(ms(300)), "granted twice");
+    next.expect("r", "released");
+    queue.serve([0]);
+}
+
+/// Waits until the first of these waiters holds the lock, and the others wait behind it.
+fn await_order(queue: &Queue, order: &[usize]) {
+    let client = client(&queue.server.url());
+    let wanted: Vec<_> = order.iter().map(|number| queue.waiters[*number].pid()).collect();
+    let mut found = Vec::new();
+    let came = wait_until(LONG, || {
+        let holders = client.holders("jobs", ms(2_000)).unwrap_or_default();
+        found = holders.iter().map(|holder| holder.pid.unwrap_or(0) as i32).collect();
+        found == wanted && holders[0].state == State::Held
+    });
+    assert!(came, "{found:?} instead of {wanted:?}");
 }
 
 /// The first waiter is reaped while it is stopped. Its socket then has the release of the holder,
@@ -112,11 +80,11 @@ fn check_reaped_waiter(options: &[&str]) {
     assert!(took < at_most(REAPED), "{took:?}");
     queue.waiters[0].cont();
     // The waiter keeps its id, and so its place before all that came later.
-    queue.await_order(&[1, 0, 2]);
+    await_order(&queue, &[1, 0, 2]);
     let said = queue.waiters[0].line(ms(100));
     assert_eq!(said, None, "granted while another waiter holds the lock");
     queue.waiters[1].expect("r", "released");
-    queue.serve(&[0, 2]);
+    queue.serve([0, 2]);
 }
 
 #[test]
@@ -144,21 +112,6 @@ fn several_stopped_members_are_reaped_and_the_order_stays() {
     queue.holder.await_line("got x", at_most(REAPED));
 }
 
-fn a_server_pause_below_the_deadline_has_no_effect() {
-    let mut queue = Queue::with(2, &["health_ms=2000"]);
-    let since = Instant::now();
-    for span in [100, 600, 100, 600] {
-        queue.server.stop();
-        std::thread::sleep(ms(span));
-        queue.server.cont();
-        std::thread::sleep(ms(900));
-    }
-    assert!(since.elapsed() > ms(4_000), "there was no time for a health check");
-    assert!(queue.waiters[0].is_silent(ms(100)));
-    queue.holder.expect("r", "released");
-    queue.serve(&[0, 1]);
-}
-
 fn a_longer_server_pause_is_reported_before_it_ends() {
     let mut queue = Queue::with(3, &["health_ms=500"]);
     queue.server.stop();
@@ -169,7 +122,7 @@ fn a_longer_server_pause_is_reported_before_it_ends() {
     queue.holder.expect("r", "Lost");
     std::thread::sleep(ms(3_000).saturating_sub(told));
     queue.server.cont();
-    queue.serve(&[0, 1, 2]);
+    queue.serve([0, 1, 2]);
     queue.holder.expect("x", "got x");
 }
 
@@ -181,22 +134,12 @@ fn waiters_reconnect_after_a_very_long_server_pause() {
     queue.holder.await_line("lost", LONG);
     std::thread::sleep(ms(3_500));
     queue.server.cont();
-    while !queue.waiters.is_empty() {
-        let mut next = None;
-        wait_until(LONG, || {
-            next = queue.waiters.iter().position(|waiter| waiter.line(ms(0)).is_some());
-            next.is_some()
-        });
-        let mut next =
-            queue.waiters.remove(next.expect("the remaining waiters do not get the lock"));
-        next.expect("r", "released");
-    }
+    queue.serve_in_any_order();
 }
 
 #[test]
 fn holders_learn_of_long_server_pauses_and_waiters_go_on() {
     together(&[
-        a_server_pause_below_the_deadline_has_no_effect,
         a_longer_server_pause_is_reported_before_it_ends,
         waiters_reconnect_after_a_very_long_server_pause,
     ]);

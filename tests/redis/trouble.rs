@@ -10,7 +10,7 @@ use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, checked_lock, client, failure, fenced_lock, lone_lock, ms, status, wait};
+use crate::{LONG, checked_lock, client, failure, fenced_lock, lone_lock, ms, wait};
 
 #[test]
 fn an_acquire_waits_for_an_endless_script_and_names_it() {
@@ -73,42 +73,6 @@ fn a_holder_that_reads_too_slowly_loses_its_lock() {
     holder.cont();
     holder.await_line("lost", LONG);
     holder.expect("r", "Lost");
-}
-
-#[test]
-fn a_server_without_memory_grants_locks_without_tokens() {
-    needs!(SubscribeWhenFull);
-    let server = Server::with(&[("maxmemory", "1"), ("maxmemory-policy", "noeviction")]);
-    let error = failure(fenced_lock(&client(&server.url()), "jobs").acquire(wait(300)));
-    assert_eq!(error.status(), Status::Server, "{error}");
-    assert!(error.message().contains("OOM"), "{error}");
-    assert!(wait_until(LONG, || server.members("jobs") == 0));
-    lone_lock(&server.url(), "jobs").acquire(wait(5_000)).unwrap();
-}
-
-#[test]
-fn a_server_that_cannot_save_grants_locks_without_tokens() {
-    let server = Server::start();
-    std::fs::create_dir(server.dir().join("dump.rdb")).unwrap();
-    server.run::<()>(&["CONFIG", "SET", "save", "1 1"]);
-    server.run::<()>(&["SET", "some", "thing"]);
-    let fails = || {
-        let info: String = server.run(&["INFO", "persistence"]);
-        info.contains("rdb_last_bgsave_status:err")
-    };
-    assert!(wait_until(LONG, fails), "the server can save");
-    let error = failure(fenced_lock(&client(&server.url()), "jobs").acquire(wait(300)));
-    assert_eq!(error.status(), Status::Server, "{error}");
-    assert!(error.message().contains("MISCONF"), "{error}");
-    assert!(wait_until(LONG, || server.members("jobs") == 0));
-    // Such a server refuses even a ping. That is an answer, too.
-    client(&server.url()).ping(LONG).unwrap();
-    let lock = lone_lock(&server.url(), "jobs");
-    lock.acquire(wait(5_000)).unwrap();
-    std::thread::sleep(ms(700));
-    lock.check().unwrap();
-    std::thread::sleep(ms(700));
-    lock.release().unwrap();
 }
 
 #[test]
@@ -185,23 +149,6 @@ fn an_acquire_over_a_one_way_path_ends_in_time() {
         let took = begun.elapsed();
         assert!(took >= ms(400) && took < at_most(ms(2_000)), "{what}: {took:?}");
     }
-}
-
-#[test]
-fn a_waiter_outlasts_a_server_outage_of_a_second() {
-    let mut server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
-    holder.acquire(wait(5_000)).unwrap();
-    let mut waiter = Worker::spawn(&server.url(), "jobs");
-    waiter.tell("x 20000");
-    assert!(wait_until(LONG, || server.members("jobs") == 2));
-    server.kill();
-    let error = failure(lone_lock(&server.url(), "jobs").acquire(wait(300)));
-    assert!(matches!(error.status(), Status::Refused | Status::Unreachable), "{error}");
-    std::thread::sleep(ms(700));
-    server.restart();
-    waiter.await_line("got x", LONG);
-    assert_eq!(status(holder.release()), Status::Lost);
 }
 
 #[test]
