@@ -20,8 +20,7 @@ use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
-use crate::connection::session::{BusyLocks, Membership, RequestObserver, Usage};
-use crate::protocol::HoldTimeouts;
+use crate::connection::session::{BusyLocks, HoldKind, Membership, RequestObserver, Usage};
 use crate::redis::transport::Address;
 use crate::routing::Target;
 use crate::runtime::KeepAlive;
@@ -218,12 +217,11 @@ impl Pool {
     pub(crate) fn join_open(
         &self,
         slot: Option<u16>,
-        timeouts: (HoldTimeouts, Usage),
+        kind: HoldKind,
         membership: impl Fn(&Arc<Connection>) -> Box<Membership>,
     ) -> Option<ReplyReader> {
         if let Some(shared) = &self.shared {
-            let connection =
-                shared.find(timeouts, |other| self.leads_to(slot, other) == Some(true))?;
+            let connection = shared.find(kind, |other| self.leads_to(slot, other) == Some(true))?;
             return self.add(&connection, membership(&connection)).ok();
         }
         loop {
@@ -273,7 +271,7 @@ impl Pool {
     }
 
     /// Whether a suspended thread holds the mutex of a shared connection that a lock of this kind may use. `None` asks about all.
-    pub(crate) fn is_blocked(&self, kind: Option<(HoldTimeouts, Usage)>) -> bool {
+    pub(crate) fn is_blocked(&self, kind: Option<HoldKind>) -> bool {
         self.shared.as_ref().is_some_and(|shared| shared.is_blocked(kind))
     }
 
@@ -299,7 +297,7 @@ impl Pool {
         address: &Address,
         limit: Duration,
         tries_again: bool,
-        timeouts: (HoldTimeouts, Usage),
+        kind: HoldKind,
         membership: impl FnOnce(&Arc<Connection>) -> Box<Membership>,
     ) -> Result<ReplyReader> {
         let keep_alive = KeepAlive::get_unstarted()?;
@@ -322,7 +320,7 @@ impl Pool {
                     Some(_) => other.address().meets(address),
                     None => !is_astray(other),
                 };
-                shared.find_or_open(timeouts, is_wanted, is_astray, |id| open(Some(id)))?
+                shared.find_or_open(kind, is_wanted, is_astray, |id| open(Some(id)))?
             }
         };
         let reader = self.add(&connection, membership(&connection))?;

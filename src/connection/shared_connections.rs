@@ -7,25 +7,22 @@ use super::driver::Connection;
 use crate::base::error::Result;
 use crate::base::mutex::lock;
 use crate::base::random::unique_id;
-use crate::connection::session::Usage;
-use crate::protocol::{HoldTimeouts, SharedConnectionId};
+use crate::connection::session::{HoldKind, Usage};
+use crate::protocol::SharedConnectionId;
 
 /// How many older shared connections to a server may stay open without locks. Without a limit, a program that computes new
 /// timeouts for each lock would leave a connection open for each.
 const OTHER_TIMEOUTS: usize = 7;
 
-/// What all locks of a shared connection have in common.
-pub(super) type Kind = (HoldTimeouts, Usage);
-
 /// The shared connections of one client, the latest last.
 #[derive(Default)]
-pub(super) struct SharedConnections(Mutex<Vec<(Kind, Arc<Connection>)>>);
+pub(super) struct SharedConnections(Mutex<Vec<(HoldKind, Arc<Connection>)>>);
 
 impl SharedConnections {
     /// The latest open connection that `is_wanted` accepts.
     pub(super) fn find(
         &self,
-        kind: Kind,
+        kind: HoldKind,
         is_wanted: impl Fn(&Connection) -> bool,
     ) -> Option<Arc<Connection>> {
         pick(&lock(&self.0), kind, is_wanted)
@@ -35,7 +32,7 @@ impl SharedConnections {
     /// servers close as soon as no lock uses them.
     pub(super) fn find_or_open(
         &self,
-        kind: Kind,
+        kind: HoldKind,
         is_wanted: impl Fn(&Connection) -> bool,
         is_astray: impl Fn(&Connection) -> bool,
         open: impl FnOnce(SharedConnectionId) -> Result<Arc<Connection>>,
@@ -44,8 +41,7 @@ impl SharedConnections {
         if let Some(connection) = pick(&connections, kind, &is_wanted) {
             return Ok(connection);
         }
-        let (timeouts, usage) = kind;
-        let connection = open(SharedConnectionId(usage.announce(timeouts, unique_id())))?;
+        let connection = open(SharedConnectionId(kind.announce_in(unique_id())))?;
         let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.takes_locks()).collect();
         let surplus =
             connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TIMEOUTS);
@@ -64,13 +60,13 @@ impl SharedConnections {
     }
 
     /// Whether a suspended thread holds the mutex of a connection that a lock of this kind may use. `None` asks about all.
-    pub(super) fn is_blocked(&self, kind: Option<Kind>) -> bool {
-        let may_use = |other: &Kind| match kind {
+    pub(super) fn is_blocked(&self, kind: Option<HoldKind>) -> bool {
+        let may_use = |other: &HoldKind| match kind {
             None => true,
-            Some(own @ (_, Usage::Plain)) => own == *other,
+            Some(own) if own.usage == Usage::Plain => own == *other,
             // A lock with a reservation may use any connection for reservations: the sentinels can change its timeouts, and it
             // returns with `Usage::Returning`.
-            Some(_) => other.1 != Usage::Plain,
+            Some(_) => other.usage != Usage::Plain,
         };
         let connections = lock(&self.0).clone();
         connections.iter().any(|(other, connection)| may_use(other) && connection.is_blocked())
@@ -84,8 +80,8 @@ impl SharedConnections {
 }
 
 fn pick(
-    connections: &[(Kind, Arc<Connection>)],
-    kind: Kind,
+    connections: &[(HoldKind, Arc<Connection>)],
+    kind: HoldKind,
     is_wanted: impl Fn(&Connection) -> bool,
 ) -> Option<Arc<Connection>> {
     let alike = connections.iter().rev().filter(|(own, _)| *own == kind);

@@ -13,18 +13,18 @@ use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::{ClientOptions, LockOptions};
 use crate::connection::session::{
-    self, Ask, Inquirer, Question, RefusingMaster, RequestObserver, Response, SharedListCache,
+    self, Inquirer, Question, RefusingMaster, RequestObserver, Response, SharedListCache,
 };
 pub use crate::connection::session::{
-    AttemptId, BusyLocks, Inquiry, MasterCheck, Obstacle, Orphan, RequestEvent, Stopped, Usage,
+    AttemptId, BusyLocks, Call, CallResult, HoldKind, Inquiry, MasterCheck, Obstacle, Orphan,
+    RequestEvent, Stopped, Usage,
 };
 pub use crate::lock::driver::{
     Blueprint, ConnectionId, Granted, HoldStatus, Limit, PartProgress, Parts, Plan, Recipe,
     Refusals,
 };
 pub use crate::lock::state::{
-    Action, Arrival, Call, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings,
-    pause_error,
+    Action, Arrival, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings, pause_error,
 };
 pub use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
@@ -261,7 +261,7 @@ impl<P: Transport> Session<P> {
     }
 
     /// Ends the connection, as the client does when the sentinels do not vouch for its server.
-    pub fn distrust(&mut self) {
+    pub fn end_as_demoted(&mut self) {
         self.inner.abort(LossReason::Demoted, &Error::new(Status::Disconnected, "another master"));
     }
 
@@ -312,53 +312,15 @@ impl<P: Transport> Session<P> {
         self.inner.entry_of(names, attempt)
     }
 
-    /// Carries out a call that a lock's state machine has asked for, and returns the machine's next input. `this` is `None` if
-    /// the connection has ended.
+    /// Carries out a call that a lock's state machine has asked for.
     pub fn call(
-        this: Option<&mut Self>,
+        &mut self,
         names: &Names,
         attempt: AttemptId,
         call: Call,
         now: Instant,
-    ) -> Input {
-        let session = this.map(|this| &mut this.inner);
-        let release = |session: Option<&mut session::Session<P>>, ask| {
-            session.map_or(Stopped::Ended, |its| its.release(names, attempt, ask, || now))
-        };
-        match (call, session) {
-            (Call::Progress, session) => {
-                return Input::Progressed(
-                    session.and_then(|its| its.progressed_at(names, attempt)),
-                );
-            }
-            (Call::Stop(stop), session) => {
-                let stopped =
-                    session.map_or(Stopped::Ended, |its| its.stop(names, attempt, stop, || now));
-                let silence = Error::new(Status::Unresponsive, "no answer");
-                return Input::Stopped { stopped, silence, holder: "another client" };
-            }
-            (Call::Release(ask), session) => return Input::Released(release(session, ask)),
-            (Call::CatchUp, session) => {
-                if let Some(session) = session {
-                    session.catch_up(Duration::MAX, || now);
-                }
-                return Input::CaughtUp;
-            }
-            (Call::Leave, session) => _ = release(session, Ask::Never),
-            (Call::BeginPeriod(span), Some(session)) => {
-                session.begin_period(names, attempt, span, now)
-            }
-            (Call::RemovePeriod(sender), Some(session)) => {
-                session.remove_period(names, attempt, sender, now)
-            }
-            (Call::Shorten(timeouts), Some(session)) => {
-                session.shorten(names, attempt, timeouts, now)
-            }
-            (Call::Desert, Some(session)) => session.give_up_hold(names, attempt, now),
-            (Call::StopLingering, Some(session)) => session.close_kept_sockets(),
-            (_, None) => {}
-        }
-        Input::Woken
+    ) -> CallResult {
+        self.inner.call(names, attempt, call, || now)
     }
 
     /// Does what the keep-alive thread does when the socket or a timer wakes it.

@@ -175,7 +175,7 @@ impl World {
     fn reuse(&mut self, actor: usize, join: &Join) -> bool {
         let host = self.host_of(actor);
         if let Some(&(_, shared)) =
-            self.hosts[host].shared.iter().rfind(|(its, _)| *its == join.kind.0)
+            self.hosts[host].shared.iter().rfind(|(its, _)| *its == join.kind.timeouts)
         {
             if !self.stands(host, shared) {
                 return false;
@@ -291,17 +291,17 @@ impl Driver for World {
         if join.connect_within.is_none() {
             return Input::NoConnection;
         }
-        let line = self.dial(host, Some(join.kind.0));
+        let line = self.dial(host, Some(join.kind.timeouts));
         assert!(self.move_in(actor, join, line), "a new connection refuses an acquire");
         Input::Joined { is_new: true }
     }
 
-    fn on_line(
+    fn on_line<R>(
         &mut self,
         actor: usize,
         line: usize,
-        call: impl FnOnce(Option<&mut Session<Plug>>) -> Input,
-    ) -> Input {
+        call: impl FnOnce(Option<&mut Session<Plug>>) -> R,
+    ) -> R {
         let host = self.host_of(actor);
         self.open_gate(host, line);
         let answer = call(self.line(host, line).map(|place| &mut place.session));

@@ -1,10 +1,11 @@
 //! Connects the library's machine of a lock object to simulated connections. All decisions are the machine's.
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use portalock::Result;
 use portalock::simulation::{
-    Action, AttemptId, Call, Input, Job, Join, Machine, Notice, Now, Session,
+    Action, AttemptId, Call, CallResult, Input, Job, Join, Machine, Notice, Now, Session,
 };
 
 use crate::net::Plug;
@@ -22,12 +23,12 @@ pub trait Driver {
     fn notice(&mut self, actor: usize, notice: Notice);
     fn join(&mut self, actor: usize, join: &Join) -> Input;
     /// Calls a connection, and passes its events to the machines.
-    fn on_line(
+    fn on_line<R>(
         &mut self,
         actor: usize,
         line: usize,
-        call: impl FnOnce(Option<&mut Session<Plug>>) -> Input,
-    ) -> Input;
+        call: impl FnOnce(Option<&mut Session<Plug>>) -> R,
+    ) -> R;
     fn give_back(&mut self, _actor: usize, _line: usize) {}
     fn discard(&mut self, _actor: usize, _line: usize) {}
 
@@ -80,7 +81,7 @@ pub trait Driver {
                     self.discard(actor, line);
                     Input::Woken
                 }
-                Action::Distrust(line) => {
+                Action::DoubtMaster(line) => {
                     self.doubt(actor, line);
                     Input::Woken
                 }
@@ -90,13 +91,24 @@ pub trait Driver {
 
     fn call(&mut self, actor: usize, line: usize, attempt: AttemptId, call: Call) -> Input {
         let (names, now) = (self.machine(actor).settings().names.clone(), self.time(actor).instant);
-        let answer =
-            self.on_line(actor, line, |session| Session::call(session, &names, attempt, call, now));
-        if let Input::Stopped { stopped, .. } = answer
+        let result = self.on_line(actor, line, |session| match session {
+            Some(session) => session.call(&names, attempt, call, now),
+            None => ended_session(now).call(&names, attempt, call, now),
+        });
+        if let CallResult::Stopped { stopped, .. } = result
             && stopped.was_pending()
         {
             self.give_back(actor, line);
         }
-        answer
+        Input::Called(result)
     }
+}
+
+/// Stands in for a connection that has ended, and that its world has dropped while a lock object still refers to it.
+fn ended_session(now: Instant) -> Session<Plug> {
+    let plugs = (Plug(Default::default()), None);
+    let mut session =
+        Session::new(plugs, "redis://server", Arc::default(), Duration::ZERO, now).unwrap();
+    session.close();
+    session
 }

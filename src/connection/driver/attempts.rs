@@ -13,9 +13,9 @@ use super::caller::ReplyReader;
 use super::{Connection, Core, Guard, PollingPause, ServedBy};
 use crate::base::error::Result;
 use crate::connection::session::{
-    Ask, AttemptId, Inquiry, Membership, Session, Stopped, WriterSign,
+    Ask, AttemptId, Call, CallResult, Inquiry, Membership, Session, Stopped, WriterSign,
 };
-use crate::protocol::{Entry, HoldTimeouts, HolderId, Names, Stop};
+use crate::protocol::{Entry, Names};
 use crate::redis::transport::Stream;
 
 /// How long the replies to a release may stay unread. This is short, because a ping that arrived just before needs its pong.
@@ -99,9 +99,58 @@ impl Connection {
         Ok(ReplyReader::Caller(self.clone()))
     }
 
-    /// When the server last showed progress towards the first join of an attempt.
-    pub(crate) fn progressed_at(&self, names: &Names, attempt: AttemptId) -> Option<Instant> {
-        self.lock().session.progressed_at(names, attempt)
+    /// Lets the session carry out a call, and decides how soon the server's replies to it are read.
+    pub(crate) fn call(&self, names: &Names, attempt: AttemptId, call: Call) -> CallResult {
+        if let Call::Release(_) | Call::Leave = call {
+            return self.release(names, attempt, call);
+        }
+        let mut core = self.lock();
+        core.now();
+        if let Call::Stop(_) = call {
+            core.drop_answered_doubt();
+            self.suspect_path(&core);
+        }
+        let result = core.session.call(names, attempt, call, Instant::now);
+        match call {
+            // With reservations, read the replies at once: a process that is about to exit may be waiting until its entry is
+            // removed.
+            Call::Stop(_)
+                if !core.session.is_shared()
+                    && core.session.has_no_locks()
+                    && !core.session.may_reserve()
+                    && core.session.has_sent_all() =>
+            {
+                self.pause_polling(&mut core, UNREAD_AFTER_STOP)
+            }
+            Call::BeginPeriod(_) | Call::RemovePeriod(_) | Call::Shorten(_) => {
+                core.polling_pause = PollingPause::No
+            }
+            _ => {}
+        }
+        self.update(&mut core);
+        result
+    }
+
+    fn release(&self, names: &Names, attempt: AttemptId, call: Call) -> CallResult {
+        let mut core = self.lock_to_write();
+        let now = core.now();
+        core.polling_pause = PollingPause::No;
+        if matches!(call, Call::Release(Ask::After(_)))
+            && !core.session.is_shared()
+            && !core.session.is_busy(names)
+        {
+            self.pause_polling(&mut core, UNREAD_AFTER_RELEASE);
+        }
+        let result = core.session.call(names, attempt, call, Instant::now);
+        if !self.write_or_pass(&mut core, now) {
+            return result;
+        }
+        // Leave the replies unread only after an ordinary release. The other cases are rare, or somebody waits for their replies.
+        if !matches!(result, CallResult::Released(Stopped::Held)) || !core.session.has_sent_all() {
+            core.polling_pause = PollingPause::No;
+        }
+        self.update(&mut core);
+        result
     }
 
     pub(crate) fn writer_sign(&self, names: &Names) -> Option<WriterSign> {
@@ -147,51 +196,8 @@ impl Connection {
         self.send(|session, now| session.inquire(inquiry, now));
     }
 
-    /// Changes the hold of this attempt to these shorter timeouts.
-    pub(crate) fn shorten(&self, names: &Names, attempt: AttemptId, timeouts: HoldTimeouts) {
-        self.send(|session, now| session.shorten(names, attempt, timeouts, now));
-    }
-
-    /// Sends a period for the hold of this attempt, unless it has one.
-    pub(crate) fn begin_period(&self, names: &Names, attempt: AttemptId, span: Duration) {
-        self.send(|session, now| session.begin_period(names, attempt, span, now));
-    }
-
-    /// Removes the period that the writer with this id has sent.
-    pub(crate) fn remove_period(&self, names: &Names, attempt: AttemptId, sender: HolderId) {
-        self.send(|session, now| session.remove_period(names, attempt, sender, now));
-    }
-
     pub(crate) fn entry_of(&self, names: &Names, attempt: AttemptId) -> Option<Entry> {
         self.lock().session.entry_of(names, attempt)
-    }
-
-    pub(crate) fn release(&self, names: &Names, attempt: AttemptId, ask: Ask) -> Stopped {
-        let mut core = self.lock_to_write();
-        let now = core.now();
-        core.polling_pause = PollingPause::No;
-        if matches!(ask, Ask::After(_)) && !core.session.is_shared() && !core.session.is_busy(names)
-        {
-            self.pause_polling(&mut core, UNREAD_AFTER_RELEASE);
-        }
-        let stopped = core.session.release(names, attempt, ask, Instant::now);
-        if !self.write_or_pass(&mut core, now) {
-            return stopped;
-        }
-        // Leave the replies unread only after an ordinary release. The other cases are rare, or somebody waits for their replies.
-        if stopped != Stopped::Held || !core.session.has_sent_all() {
-            core.polling_pause = PollingPause::No;
-        }
-        self.update(&mut core);
-        stopped
-    }
-
-    /// Ends a hold that is lost, or a return that is no longer wanted. The reservation stays on the server until it expires.
-    pub(crate) fn give_up_hold(&self, names: &Names, attempt: AttemptId) {
-        let mut core = self.lock();
-        let now = core.now();
-        core.session.give_up_hold(names, attempt, now);
-        self.update(&mut core);
     }
 
     /// Leaves a connection to the keep-alive thread after [`add`](Self::add), in place of [`serve`](Self::serve).
@@ -200,24 +206,5 @@ impl Connection {
         if core.served_by == ServedBy::Caller(attempt) {
             self.leave_to_keep_alive(core);
         }
-    }
-
-    /// Stops an attempt, unless it holds the lock.
-    pub(crate) fn stop(&self, names: &Names, attempt: AttemptId, stop: Stop) -> Stopped {
-        let mut core = self.lock();
-        core.now();
-        core.drop_answered_doubt();
-        self.suspect_path(&core);
-        let stopped = core.session.stop(names, attempt, stop, Instant::now);
-        // With reservations, read the replies at once: a process that is about to exit may be waiting until its entry is removed.
-        if !core.session.is_shared()
-            && core.session.has_no_locks()
-            && !core.session.may_reserve()
-            && core.session.has_sent_all()
-        {
-            self.pause_polling(&mut core, UNREAD_AFTER_STOP);
-        }
-        self.update(&mut core);
-        stopped
     }
 }

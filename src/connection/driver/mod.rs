@@ -310,11 +310,6 @@ impl Connection {
         &self.confirmed
     }
 
-    /// The error for a server that did not answer in time.
-    pub(crate) fn no_answer(&self) -> Error {
-        self.lock().session.no_answer()
-    }
-
     /// Whether the connection is open, as far as the client knows.
     pub(crate) fn is_open(&self) -> bool {
         self.lock().session.is_open()
@@ -361,13 +356,6 @@ impl Connection {
     pub(crate) fn abort(&self, reason: LossReason, error: &Error) {
         let mut core = self.lock();
         core.session.abort(reason, error);
-        self.update(&mut core);
-    }
-
-    /// Closes the sockets that an ended connection has kept open for a holder's grace, when the holder no longer needs them.
-    pub(crate) fn close_kept_sockets(&self) {
-        let mut core = self.lock();
-        core.session.close_kept_sockets();
         self.update(&mut core);
     }
 

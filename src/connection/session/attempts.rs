@@ -1,5 +1,6 @@
-//! What the locks ask of a session: to add an attempt, to verify its hold, and to end it.
+//! What the locks ask of a session: to add an attempt, and then to carry out each [`Call`] for it.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::channel::Stopped;
@@ -10,12 +11,61 @@ use super::usage::Usage;
 use super::writer_signs::WriterSign;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{HoldTimeouts, Names, Phase, Stop, hold};
-use crate::redis::server::RespStream;
+use crate::protocol::{Entry, HoldTimeouts, HolderId, Names, Phase, Stop, hold};
+use crate::redis::resp::Commands;
+use crate::redis::server::{Lane, Priority, RespStream};
 use crate::redis::transport::Transport;
 
 /// If the server takes longer to confirm a leave, the next lock uses another connection.
 const SLOW_LEAVE: Duration = Duration::from_secs(1);
+
+/// What a lock object asks of the connection of one of its attempts. The result is `Done` unless it says otherwise.
+#[derive(Clone, Copy, Debug)]
+pub enum Call {
+    /// When did the server last show progress? The result is `Progressed`.
+    Progress,
+    /// Stop the attempt unless it holds. The result is `Stopped`.
+    Stop(Stop),
+    /// Release the lock. The result is `Released`.
+    Release(Ask),
+    /// Like `Release(Ask::Never)`, for a member that has outlasted its hold. No job is left to give the connection back, so the
+    /// driver has to.
+    Leave,
+    /// Read what the server has sent so far. The result is `CaughtUp`.
+    CatchUp,
+    /// Ask the server to store a period of this length, unless this connection has sent one.
+    BeginPeriod(Duration),
+    /// Remove the period that the writer with this id has sent.
+    RemovePeriod(HolderId),
+    /// Replace the hold's timeouts with these shorter ones.
+    Shorten(HoldTimeouts),
+    /// End a lost hold, or a return that is no longer wanted, without a release. The reservation stays until it expires.
+    GiveUpHold,
+    /// Close the sockets that an ended connection has kept open for the holder's grace.
+    CloseKeptSockets,
+}
+
+/// The result of a [`Call`].
+#[derive(Debug)]
+pub enum CallResult {
+    /// The call has nothing to report.
+    Done,
+    /// The time of the server's latest progress.
+    Progressed(Option<Instant>),
+    /// The attempt has stopped.
+    Stopped {
+        /// The attempt's state when it was stopped.
+        stopped: Stopped,
+        /// The error in case the server has not answered.
+        no_answer: Error,
+        /// Words for the holder, in case the error says that the lock is taken. A driver that knows who holds replaces them.
+        holder: &'static str,
+    },
+    /// The release is sent.
+    Released(Stopped),
+    /// All that the server had sent is read.
+    CaughtUp,
+}
 
 /// When a release asks the server whether the lock was held until now.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +132,44 @@ impl<T: Transport> Session<T> {
         Ok(())
     }
 
+    /// Carries out a call for an attempt. The library and the simulator both come here.
+    pub(crate) fn call(
+        &mut self,
+        names: &Names,
+        attempt: AttemptId,
+        call: Call,
+        clock: impl Fn() -> Instant,
+    ) -> CallResult {
+        use CallResult::{CaughtUp, Done, Progressed, Released};
+        match call {
+            Call::Progress => return Progressed(self.progressed_at(names, attempt)),
+            Call::Stop(stop) => return self.stop(names, attempt, stop, clock),
+            Call::Release(ask) => return Released(self.release(names, attempt, ask, clock)),
+            Call::Leave => return Released(self.release(names, attempt, Ask::Never, clock)),
+            Call::CatchUp => {
+                self.catch_up(Duration::MAX, clock);
+                return CaughtUp;
+            }
+            Call::BeginPeriod(span) => {
+                self.tell_hold(names, attempt, hold::Input::BeginPeriod(span), clock())
+            }
+            Call::RemovePeriod(sender) => self.remove_period(names, attempt, sender, clock()),
+            Call::Shorten(timeouts) => {
+                self.shortened = self.shortened.min(timeouts.certain_for());
+                self.tell_hold(names, attempt, hold::Input::Shorten(timeouts), clock());
+            }
+            Call::GiveUpHold => {
+                self.change(names, clock(), |channel, _, _| channel.give_up_hold(attempt));
+            }
+            Call::CloseKeptSockets => {
+                self.close_kept_sockets();
+                return Done;
+            }
+        }
+        self.write(clock());
+        Done
+    }
+
     /// The phase of an attempt.
     pub(crate) fn phase_of(&self, names: &Names, attempt: AttemptId) -> Option<Phase> {
         self.channels.get(names)?.phase_of(attempt)
@@ -89,7 +177,7 @@ impl<T: Transport> Session<T> {
 
     /// When the server last showed progress towards the first join of an attempt. Once the join is answered, replies to other
     /// commands do not count, because the attempt then waits for other members.
-    pub(crate) fn progressed_at(&self, names: &Names, attempt: AttemptId) -> Option<Instant> {
+    fn progressed_at(&self, names: &Names, attempt: AttemptId) -> Option<Instant> {
         let joined = self.channels.get(names)?.joined(attempt);
         joined.or_else(|| self.stream.as_ref().ok().map(RespStream::stepped))
     }
@@ -112,22 +200,26 @@ impl<T: Transport> Session<T> {
         self.write(now);
     }
 
-    /// Changes the hold of this attempt to these shorter timeouts.
-    pub(crate) fn shorten(
-        &mut self,
-        names: &Names,
-        attempt: AttemptId,
-        timeouts: HoldTimeouts,
-        now: Instant,
-    ) {
-        self.shortened = self.shortened.min(timeouts.certain_for());
-        self.change(names, now, |channel, cx, _| {
-            channel.tell_hold(attempt, hold::Input::Shorten(timeouts), cx);
-        });
-        self.write(now);
+    pub(crate) fn entry_of(&self, names: &Names, attempt: AttemptId) -> Option<Entry> {
+        let mut holders = self.channels.get(names)?.holders();
+        holders.find(|request| request.attempt() == attempt)?.entry().cloned()
     }
 
-    pub(crate) fn release(
+    fn tell_hold(&mut self, names: &Names, attempt: AttemptId, input: hold::Input, now: Instant) {
+        self.change(names, now, |channel, cx, _| channel.tell_hold(attempt, input, cx));
+    }
+
+    /// Removes the period of the writer with this id. On this connection the removal cannot overtake the command that stored the
+    /// period, as it could on another one.
+    fn remove_period(&mut self, names: &Names, attempt: AttemptId, sender: HolderId, now: Instant) {
+        self.tell_hold(names, attempt, hold::Input::PeriodUnused, now);
+        let Ok(stream) = &mut self.stream else { return };
+        let (mut commands, lane) = (Commands::of(names), Lane::of(&Arc::new(names.clone())));
+        commands.try_remove_period(names, sender);
+        stream.queue_in(lane, Priority::Vital, &mut commands, now, None);
+    }
+
+    fn release(
         &mut self,
         names: &Names,
         attempt: AttemptId,
@@ -148,26 +240,19 @@ impl<T: Transport> Session<T> {
         self.leave(names, attempt, (Stop::Release, asks), now, clock)
     }
 
-    /// Ends a hold that is lost, or a return that is not wanted any more. The reservation stays until it expires.
-    pub(crate) fn give_up_hold(&mut self, names: &Names, attempt: AttemptId, now: Instant) {
-        let error = Error::new(Status::Lost, "a hold on the connection has ended");
-        self.change(names, now, |channel, _, _| {
-            channel.give_up_hold(attempt, (LossReason::Unresponsive, &error));
-        });
-        self.write(now);
-    }
-
-    /// Stops an attempt, unless it holds the lock.
-    pub(crate) fn stop(
+    fn stop(
         &mut self,
         names: &Names,
         attempt: AttemptId,
         stop: Stop,
         clock: impl Fn() -> Instant,
-    ) -> Stopped {
+    ) -> CallResult {
+        // Get the error first. Stopping the attempt may end the connection, which then no longer knows what it was waiting for.
+        let no_answer = self.no_answer();
         // A grant, or the end of the connection, may have arrived already.
         let (_, now) = self.catch_up_now(Duration::MAX, &clock);
-        self.leave(names, attempt, (stop, false), now, clock)
+        let stopped = self.leave(names, attempt, (stop, false), now, clock);
+        CallResult::Stopped { stopped, no_answer, holder: "another client" }
     }
 
     fn leave(

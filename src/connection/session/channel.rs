@@ -17,7 +17,7 @@ use super::membership::Membership;
 use super::request::{Ended, Request};
 use super::usage::Usage;
 use super::writer_signs::WriterSign;
-use crate::base::error::Error;
+use crate::base::error::{Error, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::hold::{self, End};
 use crate::protocol::{
@@ -165,19 +165,16 @@ impl ChannelState {
     }
 
     /// Ends a request, and leaves its reservation to expire.
-    pub(super) fn give_up_hold(
-        &mut self,
-        attempt: AttemptId,
-        (reason, error): (LossReason, &Error),
-    ) {
+    pub(super) fn give_up_hold(&mut self, attempt: AttemptId) {
         let Some(last) = self.memberships.back_mut() else { return };
         let mut requests = self.readers.iter_mut().chain([&mut last.request]);
         let request = requests.find(|one| one.attempt() == attempt && !one.hold.has_ended());
         drop(requests);
         if let Some(request) = request {
-            request.end(End::Lost, reason, error);
+            let error = Error::new(Status::Lost, "a hold on the connection has ended");
+            request.end(End::Lost, LossReason::Unresponsive, &error);
             if last.usage() == Usage::Reserving {
-                last.fail(Fault::of_hold(reason, error.to_string()));
+                last.fail(Fault::of_hold(LossReason::Unresponsive, error.to_string()));
             }
         }
     }

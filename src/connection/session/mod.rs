@@ -35,7 +35,7 @@ mod timers;
 mod usage;
 mod writer_signs;
 
-pub use attempts::Ask;
+pub use attempts::{Ask, Call, CallResult};
 pub use busy_locks::{BusyLocks, Contention};
 pub use channel::Stopped;
 pub use events::{AttemptId, Obstacle, Orphan, RequestEvent};
@@ -48,5 +48,5 @@ pub(crate) use master_check::RefusingMaster;
 pub(crate) use membership::Membership;
 pub(crate) use request::{Ended, Request};
 pub(crate) use session::Session;
-pub use usage::{Comeback, Usage};
+pub use usage::{Comeback, HoldKind, Usage};
 pub(crate) use writer_signs::WriterSign;

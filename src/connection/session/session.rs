@@ -223,7 +223,7 @@ impl<T: Transport> Session<T> {
     }
 
     /// The error for a server that did not answer in time.
-    pub(crate) fn no_answer(&self) -> Error {
+    pub(super) fn no_answer(&self) -> Error {
         match self.stream.as_ref().is_ok_and(RespStream::is_connected) {
             true => self.unresponsive(),
             false => self.server.too_slow(),
@@ -295,7 +295,7 @@ impl<T: Transport> Session<T> {
     }
 
     /// Closes the sockets that stayed open for the grace, unless a holder has lost its reservation and has no other protection.
-    pub(crate) fn close_kept_sockets(&mut self) {
+    pub(super) fn close_kept_sockets(&mut self) {
         self.in_grace
             .take_if(|in_grace| !in_grace.is_needed)
             .into_iter()

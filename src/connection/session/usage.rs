@@ -17,13 +17,22 @@ pub enum Usage {
     Returning,
 }
 
-impl Usage {
+/// How a lock is held. Member ids announce it, and all locks of a shared connection have it in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HoldKind {
+    /// When the holder assumes a loss, and when others may reap it.
+    pub timeouts: HoldTimeouts,
+    /// Whether the hold has a reservation.
+    pub usage: Usage,
+}
+
+impl HoldKind {
     /// Returns the id of a member or a connection with the timeouts encoded in it, and whether it can have a reservation.
-    pub fn announce(self, timeouts: HoldTimeouts, id: u128) -> u128 {
-        if self == Self::Plain {
-            timeouts.announce_unreserved_in(id)
+    pub fn announce_in(self, id: u128) -> u128 {
+        if self.usage == Usage::Plain {
+            self.timeouts.announce_unreserved_in(id)
         } else {
-            timeouts.announce_in(id)
+            self.timeouts.announce_in(id)
         }
     }
 }

@@ -8,9 +8,11 @@ use super::process_holds::describe_holder;
 use super::random::clock;
 use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
-use crate::connection::session::{Ask, AttemptId, Membership, Stopped, Usage};
+use crate::connection::session::{
+    AttemptId, Call, CallResult, HoldKind, Membership, Stopped, Usage,
+};
 use crate::connection::{Connection, ReplyReader, Service, Waiter};
-use crate::lock::state::{Action, Call, HoldId, Input, Job, Join, LoginChange};
+use crate::lock::state::{Action, HoldId, Input, Job, Join, LoginChange};
 use crate::protocol::hold::EntryTerm;
 use crate::protocol::{Entry, Names};
 use crate::redis::transport::Address;
@@ -93,7 +95,7 @@ pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: 
         }
         Action::Resolve => resolve(core),
         Action::StopResolving => resolved(core, Err(pool.target().not_found_in_time())),
-        Action::Distrust(connection) => {
+        Action::DoubtMaster(connection) => {
             if let Some(connection) = connection.as_ref().filter(|its| !its.has_logged_in()) {
                 pool.target().missed(connection.address());
             }
@@ -106,37 +108,19 @@ pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: 
 }
 
 fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: Call) -> Input {
-    let names = &core.names;
-    match call {
-        Call::Progress => return Input::Progressed(connection.progressed_at(names, attempt)),
-        Call::Stop(stop) => {
-            // Get the error first. Stopping the attempt may end the connection, which then no longer knows what it was waiting
-            // for.
-            let silence = connection.no_answer();
-            let stopped = connection.stop(names, attempt, stop);
-            let holder = describe_holder(names.channel(), connection.address());
-            if stopped.was_pending() {
-                core.pool.give_back(connection);
-            }
-            return Input::Stopped { stopped, silence, holder };
+    let mut result = connection.call(&core.names, attempt, call);
+    let is_spare = match &mut result {
+        CallResult::Stopped { stopped, holder, .. } => {
+            *holder = describe_holder(core.names.channel(), connection.address());
+            stopped.was_pending()
         }
-        Call::Release(ask) => return Input::Released(connection.release(names, attempt, ask)),
-        Call::Leave => {
-            if connection.release(names, attempt, Ask::Never) == Stopped::Held {
-                core.pool.give_back(connection);
-            }
-        }
-        Call::CatchUp => {
-            connection.catch_up(Duration::MAX);
-            return Input::CaughtUp;
-        }
-        Call::BeginPeriod(span) => connection.begin_period(names, attempt, span),
-        Call::RemovePeriod(sender) => connection.remove_period(names, attempt, sender),
-        Call::Shorten(timeouts) => connection.shorten(names, attempt, timeouts),
-        Call::Desert => connection.give_up_hold(names, attempt),
-        Call::StopLingering => connection.close_kept_sockets(),
+        CallResult::Released(Stopped::Held) => matches!(call, Call::Leave),
+        _ => false,
+    };
+    if is_spare {
+        core.pool.give_back(connection);
     }
-    Input::Woken
+    Input::Called(result)
 }
 
 fn login_change(core: &LockCore, error: &Error, is_waiter: bool) -> Option<LoginChange> {
@@ -180,10 +164,9 @@ fn resolved(core: &LockCore, found: Result<Vec<Address>>) {
 fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     let Some(own) = core.own.upgrade() else { return Input::NoConnection };
     let (pool, membership) = (&core.pool, |connection: &_| membership(&own, plan, connection));
-    let (_, usage) = plan.kind;
     // A holder always returns on a new connection: whatever has ended its old one may have broken the open ones too.
     let may_reuse =
-        usage != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
+        plan.kind.usage != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
     if may_reuse && let Some(reader) = pool.join_open(core.names.slot(), plan.kind, membership) {
         serve(core, plan, reader, caller);
         return Input::Joined { is_new: false };
@@ -213,11 +196,11 @@ fn tries_again(core: &LockCore, plan: &Join) -> bool {
 }
 
 fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {
-    let (target, (timeouts, _)) = (core.pool.target(), plan.kind);
+    let target = core.pool.target();
     core.status.joins_on(plan, connection.confirmed());
     let entry = |id, mode| {
         let master_key = Names::master_key(core.names.slot());
-        let needed = target.needed_life(timeouts, &core.handle.options);
+        let needed = target.needed_life(plan.kind.timeouts, &core.handle.options);
         let life = needed.max(target.least_reservation_time());
         let mut own_time = lock(&core.own_time);
         if own_time.as_ref().is_none_or(|time| **time != life) {
@@ -234,8 +217,7 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
 /// Reads and writes the connection of a join on the calling thread, for as long as `caller` may block.
 fn serve(core: &LockCore, plan: &Join, reader: ReplyReader, caller: Caller) {
     let ReplyReader::Caller(connection) = reader else { return };
-    let (_, usage) = plan.kind;
-    if usage == Usage::Returning {
+    if plan.kind.usage == Usage::Returning {
         return connection.serve_in_background(plan.attempt);
     }
     let now = Instant::now();
@@ -283,7 +265,7 @@ impl LockCore {
     pub(super) fn is_blocked(&self) -> bool {
         // Use the options, not the machine's settings: the suspended caller may have locked the machine's mutex too.
         let usage = if self.handle.options.reconnect { Usage::Reserving } else { Usage::Plain };
-        let kind = Some((self.handle.options.timeouts(), usage));
+        let kind = Some(HoldKind { timeouts: self.handle.options.timeouts(), usage });
         self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked())
     }
 }

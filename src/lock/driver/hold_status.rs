@@ -27,8 +27,7 @@ pub struct HoldStatus {
 impl HoldStatus {
     /// Prepares for the hold that this join may get. `of_connection` is when the server last confirmed the connection.
     pub fn joins_on(&self, join: &Join, of_connection: &Arc<AtomicUptime>) {
-        let (timeouts, usage) = join.kind;
-        let confirmed = match usage {
+        let confirmed = match join.kind.usage {
             Usage::Plain => of_connection.clone(),
             // A hold with a reservation is confirmed by the renewals of that reservation, not by answers on its connection.
             Usage::Reserving => Arc::default(),
@@ -37,7 +36,7 @@ impl HoldStatus {
         self.shortened_by.reset();
         self.ends.reset();
         *self.confirmed.write().unwrap_or_else(PoisonError::into_inner) =
-            Some((confirmed, timeouts));
+            Some((confirmed, join.kind.timeouts));
     }
 
     /// Updates the copy from a notice of the machine.

@@ -5,14 +5,16 @@ use std::time::{Duration, Instant};
 
 use super::arrival::Arrival;
 use super::errors::{cancelled_error, orphan_error, pause_error};
-use super::io::{Action, Call, Input, LoginChange, Notice};
+use super::io::{Action, Input, LoginChange, Notice};
 use super::join::{Expected, Join, Purpose};
 use super::removals::Removals;
 use super::retry::{Next, RetryPolicy, is_passing};
 use super::settings::Settings;
 use super::silence::Silence;
 use crate::base::error::{Error, Result, Status};
-use crate::connection::session::{Ask, AttemptId, Obstacle, RequestEvent, Stopped};
+use crate::connection::session::{
+    Ask, AttemptId, Call, CallResult, HoldKind, Obstacle, RequestEvent, Stopped,
+};
 use crate::protocol::{HolderId, Mode, Stop};
 
 /// How long connecting to one of several addresses may take. The network can drop all packets of one address family,
@@ -260,7 +262,7 @@ impl<C: Clone> Acquire<C> {
     /// The next action. `End` always has an error, because a grant ends the acquire in `Machine::notify` instead.
     pub(super) fn step(&mut self, input: Input, cx: &mut Context<'_>) -> Action<C> {
         match input {
-            Input::Woken | Input::CaughtUp => self.go_on(cx),
+            Input::Woken | Input::Called(CallResult::Done | CallResult::CaughtUp) => self.go_on(cx),
             Input::NoConnection => {
                 let limit = cx.now + cx.settings.connect_timeout;
                 let until = self.policy.bounded(cx.settings.steps_to_resolve, limit);
@@ -275,22 +277,25 @@ impl<C: Clone> Acquire<C> {
                 let has_alternative = self.use_address(cx.settings);
                 self.fail(error, has_alternative)
             }
-            Input::Progressed(at) => {
+            Input::Called(CallResult::Progressed(at)) => {
                 if let Some(at) = at {
                     self.policy.stepped(at);
                 }
                 self.conclude(cx)
             }
-            Input::Stopped { stopped: Stopped::Held | Stopped::Unproven, .. } => {
+            Input::Called(CallResult::Stopped {
+                stopped: Stopped::Held | Stopped::Unproven,
+                ..
+            }) => {
                 // The lock object was closed, so the machine has ignored this grant. Give the lock back.
                 self.call(Call::Release(Ask::Never), cx)
             }
-            Input::Released(stopped) => {
+            Input::Called(CallResult::Released(stopped)) => {
                 let spare = self.attempt().filter(|_| stopped == Stopped::Held);
                 Action::End(Err(cancelled_error()), spare.map(|its| its.connection.clone()))
             }
-            Input::Stopped { stopped, silence, holder } => {
-                let error = self.why_stopped(stopped, silence, holder, cx);
+            Input::Called(CallResult::Stopped { stopped, no_answer, holder }) => {
+                let error = self.why_stopped(stopped, no_answer, holder, cx);
                 if matches!(error.status(), Status::Locked | Status::Timeout)
                     && self.blames_silence(cx)
                 {
@@ -370,7 +375,7 @@ impl<C: Clone> Acquire<C> {
         cx.member.id = Some(id);
         Action::Join(Join {
             attempt: cx.member.attempt,
-            kind: (cx.settings.timeouts, cx.settings.usage),
+            kind: HoldKind { timeouts: cx.settings.timeouts, usage: cx.settings.usage },
             connect_within,
             answer_by: self.policy.limit(),
             deadline: self.policy.deadline(),

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use uuid::Builder;
 
-use crate::connection::session::Usage;
-use crate::protocol::{HoldTimeouts, HolderId};
+use crate::connection::session::HoldKind;
+use crate::protocol::HolderId;
 
 /// The number of bits for fractions of a millisecond, as in RFC 9562, section 6.2, method 3.
 const FRACTION: u32 = 12;
@@ -28,9 +28,9 @@ impl Arrival {
         Self(whole | part)
     }
 
-    /// The id of a member with these timeouts and this usage: a UUIDv7 for this time, which announces them.
-    pub(crate) fn id(self, random: u64, (timeouts, usage): (HoldTimeouts, Usage)) -> HolderId {
-        HolderId(usage.announce(timeouts, self.uuid(random)))
+    /// The id of a member: a UUIDv7 for this time, which announces the kind of its hold.
+    pub(crate) fn id(self, random: u64, kind: HoldKind) -> HolderId {
+        HolderId(kind.announce_in(self.uuid(random)))
     }
 
     fn uuid(self, random: u64) -> u128 {

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use super::join::Join;
 use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
-use crate::connection::session::{Ask, AttemptId, Orphan, Stopped};
+use crate::connection::session::{AttemptId, Call, CallResult, Orphan};
 use crate::protocol::hold::Storage;
-use crate::protocol::{HoldTimeouts, HolderId, Stop};
+use crate::protocol::{HoldTimeouts, HolderId};
 
 /// The number of an acquire, and of the hold that it gets. It is unique in the process, and never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,36 +58,11 @@ pub enum Action<C> {
         doubts_topology: bool,
     },
     /// Tell the router that the master may have changed, before each try to return. The connection is that of the failed try.
-    Distrust(Option<C>),
+    DoubtMaster(Option<C>),
     /// Close a connection that may be broken.
     Discard(C),
-    /// Make a call for this attempt on its connection.
+    /// Make a call for this attempt on its connection. Answer with `Called`.
     Call(C, AttemptId, Call),
-}
-
-/// What the machine asks of a connection.
-#[derive(Clone, Copy, Debug)]
-pub enum Call {
-    /// When did the server last show progress? Answer with `Progressed`.
-    Progress,
-    /// Stop the attempt unless it holds, and give the connection back if it has stopped. Answer with `Stopped`.
-    Stop(Stop),
-    /// Release the lock. Answer with `Released`.
-    Release(Ask),
-    /// Release the lock without asking the server, and give the connection back.
-    Leave,
-    /// Read what the server has sent so far. Answer with `CaughtUp`.
-    CatchUp,
-    /// Ask the server to store a period of this length.
-    BeginPeriod(Duration),
-    /// Remove the period that the writer with this id has sent.
-    RemovePeriod(HolderId),
-    /// Replace the hold's timeouts with these shorter ones.
-    Shorten(HoldTimeouts),
-    /// End a lost hold, or a return that is no longer wanted, without a release. The reservation stays until it expires.
-    Desert,
-    /// Close the sockets that an ended connection has kept open for the holder's grace.
-    StopLingering,
 }
 
 /// The answer to an [`Action`].
@@ -106,21 +81,8 @@ pub enum Input {
     NotJoined(Error),
     /// The error of the attempt, and a change of the login that may let the next attempt succeed.
     Diagnosed(Error, Option<LoginChange>),
-    /// The time of the server's latest progress.
-    Progressed(Option<Instant>),
-    /// The attempt has stopped.
-    Stopped {
-        /// The attempt's state when it was stopped.
-        stopped: Stopped,
-        /// The error in case the server has not answered.
-        silence: Error,
-        /// Words for the holder, such as "another client", in case the error says that the lock is taken.
-        holder: &'static str,
-    },
-    /// The release is sent.
-    Released(Stopped),
-    /// All that the server had sent is read.
-    CaughtUp,
+    /// The connection has carried out the call.
+    Called(CallResult),
 }
 
 /// A change of the login that justifies another attempt, even after an error that would end the acquire.

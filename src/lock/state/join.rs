@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 use super::arrival::Arrival;
 use super::settings::Settings;
 use crate::connection::session::{
-    AttemptId, Comeback, Membership, Request, RequestObserver, Usage,
+    AttemptId, Comeback, HoldKind, Membership, Request, RequestObserver, Usage,
 };
 use crate::protocol::hold::Rules;
-use crate::protocol::{Contender, Entry, Hold, HoldTimeouts, HolderId, Mode, Timing};
+use crate::protocol::{Contender, Entry, Hold, HolderId, Mode, Timing};
 
 /// How an attempt, or a holder that returns, joins the lock channel.
 pub struct Join {
     /// The attempt.
     pub attempt: AttemptId,
     /// The timeouts and the usage that the connection must have.
-    pub kind: (HoldTimeouts, Usage),
+    pub kind: HoldKind,
     /// How long a new connection to the first address may take. `None` if only an open one will do.
     pub connect_within: Option<Duration>,
     /// When the acquire gives up if the server has not answered.
@@ -53,7 +53,7 @@ impl Join {
         clock: Arrival,
         now: Instant,
     ) -> Box<Membership> {
-        let (timeouts, usage) = self.kind;
+        let HoldKind { timeouts, usage } = self.kind;
         let timing = |non_blocking| Timing { non_blocking, ..settings.timing };
         let (contender, comeback) = match self.purpose {
             Purpose::Acquire { is_impatient, expected } => {

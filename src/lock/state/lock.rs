@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::acquire::{Acquire, Attempt, Context, Interrupt, Member, Resolving, Stage};
 use super::arrival::Arrival;
 use super::errors::{in_use_error, lost_error, not_held_error};
-use super::io::{Action, Call, HoldId, Input, Job, Notice, Now, Outbox};
+use super::io::{Action, HoldId, Input, Job, Notice, Now, Outbox};
 use super::join::{Expected, Join, Purpose};
 use super::period::Period;
 use super::release::{LateLeave, Release, Releasing, Stay};
@@ -18,7 +18,9 @@ use super::time_limit::TimeLimit;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
-use crate::connection::session::{AttemptId, Comeback, Contention, Orphan, RequestEvent, Usage};
+use crate::connection::session::{
+    AttemptId, Call, Comeback, Contention, HoldKind, Orphan, RequestEvent, Usage,
+};
 use crate::protocol::hold::Deadline;
 use crate::protocol::{Entry, HoldTimeouts, HolderId, Mode, Mutant};
 
@@ -576,7 +578,7 @@ impl<C: Clone> Machine<C> {
         Some(returning.step(left, now, |entry, limit| {
             Action::Join(Join {
                 attempt: member.attempt,
-                kind: (settings.timeouts, Usage::Returning),
+                kind: HoldKind { timeouts: settings.timeouts, usage: Usage::Returning },
                 connect_within: Some(limit),
                 answer_by: None,
                 deadline: None,
@@ -663,11 +665,8 @@ impl<C: Clone> Machine<C> {
             State::Suspended(mut hold, returning) => {
                 if let Some(new) = returning.connection {
                     let old = replace(&mut hold.connection, new);
-                    self.outbox.chores.push_back(Action::Call(
-                        old,
-                        self.member.attempt,
-                        Call::StopLingering,
-                    ));
+                    let close = Action::Call(old, self.member.attempt, Call::CloseKeptSockets);
+                    self.outbox.chores.push_back(close);
                 }
                 self.outbox.notices.push_back(Notice::Resumed(
                     now.instant.saturating_duration_since(returning.since),
@@ -689,7 +688,7 @@ impl<C: Clone> Machine<C> {
     /// Reports a loss that the connection has not noticed yet, and tells the connection to end the hold.
     fn lose_and_end_hold(&mut self, loss: Loss) {
         if let State::Held(hold) = &self.state {
-            let end = Action::Call(hold.connection.clone(), self.member.attempt, Call::Desert);
+            let end = Action::Call(hold.connection.clone(), self.member.attempt, Call::GiveUpHold);
             self.outbox.chores.push_back(end);
         }
         self.lose(loss);

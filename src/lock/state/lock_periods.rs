@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::io::{Action, Call, HoldId, Notice, Now};
+use super::io::{Action, HoldId, Notice, Now};
 use super::lock::Machine;
 use super::period::Period;
 use super::release::Stay;
-use crate::connection::session::{AttemptId, Orphan};
+use crate::connection::session::{AttemptId, Call, Orphan};
 use crate::protocol::hold::Storage;
 use crate::protocol::{HolderId, Mutant};
 

@@ -40,7 +40,7 @@ pub use errors::pause_error;
 pub(crate) use errors::{
     cancelled_error, closed_error, in_use_error, lost_error, not_held_error, pause_hint,
 };
-pub use io::{Action, Call, HoldId, Input, Job, LoginChange, Notice, Now};
+pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now};
 pub use join::Join;
 pub use lock::Machine;
 pub use release::Release;

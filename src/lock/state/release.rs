@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::io::{Action, Call, Input, Notice, Outbox};
+use super::io::{Action, Input, Notice, Outbox};
 use super::returning::Return;
 use super::settings::Settings;
 use crate::base::error::{Error, Status};
-use crate::connection::session::{Ask, AttemptId, Orphan, Stopped};
+use crate::connection::session::{Ask, AttemptId, Call, CallResult, Orphan, Stopped};
 use crate::protocol::hold::Storage;
 
 /// How the program ends a hold.
@@ -97,9 +97,9 @@ impl<C: Clone> Releasing<C> {
     ) -> Action<C> {
         let connection = &self.connection;
         let call = |call| Action::Call(connection.clone(), attempt, call);
-        if let Input::Released(stopped) = input {
+        if let Input::Called(CallResult::Released(stopped)) = input {
             if let Some(returning) = self.returning.take() {
-                outbox.chores.push_back(call(Call::StopLingering));
+                outbox.chores.push_back(call(Call::CloseKeptSockets));
                 outbox.notices.push_back(Notice::Orphaned(
                     attempt,
                     Orphan::Reservation(returning.entry.clone()),
@@ -126,7 +126,7 @@ impl<C: Clone> Releasing<C> {
             (None, _) => call(Call::Release(self.ask(settings))),
             _ if self.is_confirmed => end(Ok(())),
             (Some(until), _) if now < until => Action::Wait(Some(until)),
-            (_, Input::CaughtUp) => end(Err(Error::new(
+            (_, Input::Called(CallResult::CaughtUp)) => end(Err(Error::new(
                 Status::Timeout,
                 "the server has not confirmed the release in time",
             ))),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::options::LockOptions;
-use crate::connection::session::Usage;
+use crate::connection::session::{HoldKind, Usage};
 use crate::protocol::{HoldTimeouts, Mutant, Names, Timing, Tokens};
 
 /// How often the first waiter counts the members, to notice a holder that has gone without a message.
@@ -89,8 +89,9 @@ impl Settings {
 
     /// What member ids announce. A semaphore's gate has no reservation, but announces its slots' kind: its waiters hold those
     /// next.
-    pub(super) fn announced(&self) -> (HoldTimeouts, Usage) {
-        (self.timeouts, if self.names.size().is_some() { Usage::Reserving } else { self.usage })
+    pub(super) fn announced(&self) -> HoldKind {
+        let usage = if self.names.size().is_some() { Usage::Reserving } else { self.usage };
+        HoldKind { timeouts: self.timeouts, usage }
     }
 
     pub(super) fn reconnects(&self) -> bool {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use portalock::protocol::Mode;
 use portalock::simulation::{
-    Action, Blueprint, ConnectionId, HoldId, HoldStatus, Input, Inquiry, Job, Limit, Machine,
+    Action, Blueprint, ConnectionId, HoldId, HoldStatus, Inquiry, Job, Limit, Machine,
     PartProgress, Parts, Recipe, Release, Settings, mode_of, pause_error,
 };
 use portalock::{Error, Loss, Result, Wait};
@@ -316,7 +316,6 @@ impl Parts for Composite<'_> {
             if let Some(session) = session {
                 session.inquire(inquiry, now);
             }
-            Input::Woken
         });
     }
 

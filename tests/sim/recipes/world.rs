@@ -10,7 +10,7 @@ use std::time::Duration;
 use portalock::protocol::hold::EntryTerm;
 use portalock::protocol::{Entry, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, Input, Join, Machine, Notice, Now, Refusals, RequestEvent, Session, Usage,
+    Arrival, HoldKind, Input, Join, Machine, Notice, Now, Refusals, RequestEvent, Session, Usage,
 };
 
 use super::judge::Judge;
@@ -251,15 +251,14 @@ impl World {
     }
 
     fn open(&mut self, host: usize, join: &Join) -> usize {
-        let ((timeouts, usage), now) = (join.kind, self.clock.at(self.now));
+        let (usage, now) = (join.kind.usage, self.clock.at(self.now));
         let plugs = (self.dial(host), self.plan.is_resp2.then(|| self.dial(host)));
         let sockets = [&plugs.0].into_iter().chain(&plugs.1).map(|plug| plug.0.clone()).collect();
         let url = "redis://server?fixed_server=yes";
         let mut session =
             Session::new(plugs, url, Arc::default(), span(2 * SESSION), now.instant).unwrap();
         session.note_uptime(now.instant, now.uptime);
-        let id =
-            SharedConnectionId(usage.announce(timeouts, 7 << 76 | u128::from(self.dice.word())));
+        let id = SharedConnectionId(join.kind.announce_in(7 << 76 | u128::from(self.dice.word())));
         self.lines.insert(
             self.latest_conn,
             Line { host, usage, session: session.shared(id, now.instant), sockets },
@@ -305,7 +304,8 @@ impl Driver for World {
     }
 
     fn join(&mut self, part: usize, join: &Join) -> Input {
-        let (host, (timeouts, usage)) = (self.plan.roles[self.parts[part].thread].host, join.kind);
+        let host = self.plan.roles[self.parts[part].thread].host;
+        let HoldKind { timeouts, usage } = join.kind;
         let is_usable =
             |line: &Line| line.host == host && line.usage == usage && line.session.is_open();
         let open = self.lines.iter().find(|(_, line)| is_usable(line)).map(|(number, _)| *number);
@@ -327,12 +327,12 @@ impl Driver for World {
         added.map_or_else(Input::NotJoined, |_| Input::Joined { is_new: open.is_none() })
     }
 
-    fn on_line(
+    fn on_line<R>(
         &mut self,
         _: usize,
         line: usize,
-        call: impl FnOnce(Option<&mut Session<Plug>>) -> Input,
-    ) -> Input {
+        call: impl FnOnce(Option<&mut Session<Plug>>) -> R,
+    ) -> R {
         let answer = call(self.lines.get_mut(&line).map(|line| &mut line.session));
         self.hear(line);
         answer

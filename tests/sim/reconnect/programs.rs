@@ -8,8 +8,8 @@ use std::time::Duration;
 use portalock::protocol::hold::EntryTerm;
 use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, AttemptId, Input, Join, Machine, MasterCheck, Notice, Now, Orphan, RequestEvent,
-    ReservationTimes, SCRIPTS, SentinelVotes, Session, Topology, Usage,
+    Arrival, AttemptId, HoldKind, Input, Join, Machine, MasterCheck, Notice, Now, Orphan,
+    RequestEvent, ReservationTimes, SCRIPTS, SentinelVotes, Session, Topology, Usage,
 };
 
 use super::jobs::{Doing, Thread};
@@ -117,7 +117,7 @@ impl Process {
         self.lines
             .iter_mut()
             .filter(|line| line.master != master)
-            .for_each(|line| line.session.distrust());
+            .for_each(|line| line.session.end_as_demoted());
     }
 
     fn line(&mut self, number: usize) -> Option<&mut Line> {
@@ -369,8 +369,8 @@ impl World {
         session.count_votes(votes, &address, now);
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {
-            let id = usage
-                .announce(self.plan.hosts[host].timeouts(), 7 << 76 | u128::from(self.dice.word()));
+            let kind = HoldKind { timeouts: self.plan.hosts[host].timeouts(), usage };
+            let id = kind.announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), now);
         }
         let lines = &mut self.processes[host].lines;
@@ -393,7 +393,7 @@ impl Driver for World {
     }
 
     fn join(&mut self, actor: usize, join: &Join) -> Input {
-        let (host, (timeouts, usage)) = (actor / THREADS, join.kind);
+        let (host, HoldKind { timeouts, usage }) = (actor / THREADS, join.kind);
         let shares = self.plan.hosts[host].shares;
         let is_usable = |line: &Line| shares && line.usage == usage && line.session.is_open();
         let open = self.processes[host].lines.iter().position(is_usable);
@@ -433,12 +433,12 @@ impl Driver for World {
         added.map_or_else(Input::NotJoined, |_| Input::Joined { is_new: open.is_none() })
     }
 
-    fn on_line(
+    fn on_line<R>(
         &mut self,
         actor: usize,
         line: usize,
-        call: impl FnOnce(Option<&mut Session<Plug>>) -> Input,
-    ) -> Input {
+        call: impl FnOnce(Option<&mut Session<Plug>>) -> R,
+    ) -> R {
         let answer = call(self.processes[actor / THREADS].line(line).map(|its| &mut its.session));
         self.hear(actor / THREADS);
         answer

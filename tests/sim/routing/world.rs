@@ -226,7 +226,7 @@ impl World {
     fn abort(&mut self, is_wrong: impl Fn(&Router<u64>, &Address) -> bool) {
         for Connection { address, session, .. } in self.connections.values_mut() {
             if session.is_open() && is_wrong(&self.workers.router, address) {
-                session.distrust();
+                session.end_as_demoted();
             }
         }
     }
@@ -359,12 +359,12 @@ impl Driver for World {
         added.map_or_else(Input::NotJoined, |_| Input::Joined { is_new: pooled.is_none() })
     }
 
-    fn on_line(
+    fn on_line<R>(
         &mut self,
         _: usize,
         id: usize,
-        call: impl FnOnce(Option<&mut Session<Plug>>) -> Input,
-    ) -> Input {
+        call: impl FnOnce(Option<&mut Session<Plug>>) -> R,
+    ) -> R {
         let answer = call(self.connections.get_mut(&id).map(|connection| &mut connection.session));
         self.hear(id);
         answer

@@ -24,7 +24,7 @@ use super::events::{AttemptId, RequestEvent};
 use super::fault::Fault;
 use super::list_cache::SharedListCache;
 use super::request::Request;
-use super::usage::Usage;
+use super::usage::{HoldKind, Usage};
 use super::writer_signs::{WriterSign, WriterSigns};
 use crate::connection::session::context::Context;
 use crate::protocol::{
@@ -105,7 +105,7 @@ struct Abandoned {
 impl Membership {
     pub(crate) fn new(
         contender: Contender,
-        (timeouts, usage): (HoldTimeouts, Usage),
+        HoldKind { timeouts, usage }: HoldKind,
         names: Arc<Names>,
         request: Request,
         now: Instant,
