@@ -16,6 +16,7 @@ pub(crate) mod lua;
 pub(crate) mod mutex;
 pub(crate) mod oneshot;
 pub(crate) mod options;
+pub(crate) mod pauses;
 pub(crate) mod pruning;
 pub(crate) mod random;
 pub(crate) mod stats;

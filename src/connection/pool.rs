@@ -19,6 +19,7 @@ use crate::base::fork::Generation;
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
+use crate::base::pauses::Pauses;
 use crate::base::stats::Counters;
 use crate::connection::session::{BusyLocks, HoldKind, Membership, RequestObserver, Usage};
 use crate::redis::transport::Address;
@@ -45,8 +46,7 @@ pub(crate) struct Pool {
     orphans: Arc<Orphans>,
     list_caches: Arc<ListCaches>,
     pub(crate) busy_locks: BusyLocks,
-    /// The end of the latest pause of a new master that an acquire has met.
-    pause: Arc<Mutex<Option<Instant>>>,
+    pauses: Arc<Mutex<Pauses>>,
 }
 
 impl fmt::Debug for Pool {
@@ -81,7 +81,7 @@ impl Pool {
             options,
             generation: Generation::now(),
             origin: None,
-            pause: Arc::default(),
+            pauses: Arc::default(),
             busy_locks: BusyLocks::default(),
         })
     }
@@ -99,7 +99,7 @@ impl Pool {
             monitor: self.monitor.clone(),
             credentials: self.credentials.clone(),
             origin: Some(self.clone()),
-            pause: self.pause.clone(),
+            pauses: self.pauses.clone(),
             busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
             list_caches: self.list_caches.clone(),
@@ -151,10 +151,7 @@ impl Pool {
 
     /// Notes that a new master pauses until this time. Returns `true` only for the first acquire that meets the pause.
     pub(crate) fn note_pause(&self, until: Instant) -> bool {
-        // The end of a pause is computed from each reply, so it varies a little. Ends this close together are the same pause.
-        const SPREAD: Duration = Duration::from_secs(1);
-        let known = lock(&self.pause).replace(until);
-        known.is_none_or(|known| until > known + SPREAD)
+        lock(&self.pauses).note(until)
     }
 
     /// Registers a lock that has to be told whenever the sentinels lower `down-after-milliseconds`, on which its timeout depends.

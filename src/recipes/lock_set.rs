@@ -166,7 +166,7 @@ impl Recipe for InOrder {
                     Step::Taking(Batch::new(at..at + 1, 1, now))
                 }
                 &mut Step::Stalled(at) => {
-                    if !limit.acquire(parts, at)? && parts.progress(at).is_stalled {
+                    if !limit.acquire(parts, at)? && parts.wait_status(at).is_stalled() {
                         return Ok(None);
                     }
                     parts.give_up(at);
@@ -215,17 +215,17 @@ impl Batch {
     ) -> Result<Option<usize>> {
         let mut at = self.next;
         while at < self.range.end {
-            let (outcome, part) = (limit.acquire(parts, at), parts.progress(at));
+            let (outcome, part) = (limit.acquire(parts, at), parts.wait_status(at));
             let is_next = at == self.next;
             match outcome {
                 Ok(true) if is_next => (self.next, self.since) = (at + 1, parts.now()),
                 Ok(true) => {}
-                Ok(false) if part.is_stalled && at > 0 => {
+                Ok(false) if part.is_stalled() && at > 0 => {
                     parts.give_up_from(at + 1);
                     (0..at).rev().for_each(|other| parts.give_up(other));
                     return Ok(Some(at));
                 }
-                Ok(false) if part.is_queued || part.is_stalled => self.cut(parts, at + 1),
+                Ok(false) if part.is_queued || part.is_stalled() => self.cut(parts, at + 1),
                 // The lock is undecided for too long, so a member may be silent. Do not keep later locks during that wait.
                 Ok(false) if is_next && parts.is_due(self.since + patience) => {
                     self.range.start = at;

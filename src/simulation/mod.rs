@@ -20,11 +20,11 @@ pub use crate::connection::session::{
     RequestEvent, Stopped, Usage,
 };
 pub use crate::lock::driver::{
-    Blueprint, ConnectionId, Granted, HoldStatus, Limit, PartProgress, Parts, Plan, Recipe,
-    Refusals,
+    Blueprint, ConnectionId, Granted, HoldStatus, Limit, Parts, Plan, Recipe, Refusals,
 };
 pub use crate::lock::state::{
-    Action, Arrival, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings, pause_error,
+    Action, Arrival, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings, WaitStatus,
+    pause_error,
 };
 pub use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;

@@ -17,7 +17,7 @@ use crate::node::{Echoes, Lists};
 
 /// The time that the first ping waits for its answers, as in `src/lock/state/settings.rs`.
 pub const ASK_AGAIN: Moment = 50 * MS;
-/// The longest pause between two attempts, as in `src/lock/state/retry.rs`.
+/// The longest wait between two attempts, as in `src/lock/state/retry.rs`.
 pub const BACKOFF: Moment = 250 * MS;
 /// The longest time that a thread takes to wake up.
 pub const WAKE: Moment = 2 * MS;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::context::Context;
-use super::events::{AttemptId, RequestEvent};
+use super::events::{AttemptId, RequestEvent, WaitChange};
 use super::fault::Fault;
 use super::list_cache::Demand;
 use super::membership::Membership;
@@ -192,7 +192,7 @@ impl ChannelState {
             return self.readers.push(new.into_request());
         }
         new.request.notify(RequestEvent::Joins);
-        active.pass_on_deferral(&new, cx.now);
+        active.pass_on_pause(&new, cx.now);
         let is_undecided = active.request.is_undecided(cx.now);
         active.request.notify(RequestEvent::Met);
         if active.has_rivals() && new.needs_ticket() {
@@ -240,8 +240,8 @@ impl ChannelState {
         if take(&mut self.awaits_verdict) {
             for next in &mut self.waiting {
                 if let Some(ahead) = next.request.take_untold_place() {
-                    last.pass_on_deferral(next, now);
-                    next.request.notify(RequestEvent::Queued(ahead));
+                    last.pass_on_pause(next, now);
+                    next.request.notify_wait(WaitChange::Queued(ahead));
                 }
             }
         }
@@ -257,9 +257,9 @@ impl ChannelState {
         let first = usize::from(self.active().is_some_and(|active| active.is_waiter()));
         for (ahead, reader) in (first..).zip(self.first_readers()) {
             if let Some(last) = self.memberships.back() {
-                last.pass_on_deferral(reader, now);
+                last.pass_on_pause(reader, now);
             }
-            reader.request.notify(RequestEvent::Queued(ahead));
+            reader.request.notify_wait(WaitChange::Queued(ahead));
         }
     }
 
@@ -286,7 +286,7 @@ impl ChannelState {
             return;
         }
         if let Some(mut next) = self.waiting.pop_front() {
-            next.request.notify(RequestEvent::Freed);
+            next.request.notify_wait(WaitChange::Freed);
             next.request.unqueue();
             self.add(next, cx);
         }
@@ -547,7 +547,7 @@ impl ChannelState {
             }
             if matches!(input, Input::Event(event) if event != Event::Left(HolderId::NOBODY)) {
                 let readers = self.waiting.iter().take_while(|next| next.wants() == Mode::Shared);
-                readers.for_each(|reader| reader.request.notify(RequestEvent::Freed));
+                readers.for_each(|reader| reader.request.notify_wait(WaitChange::Freed));
             }
             membership.meet_sender(&input, payload);
             membership.learn_client(&input, payload);

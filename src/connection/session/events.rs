@@ -30,33 +30,18 @@ pub enum RequestEvent {
         /// The fencing token, if the acquire wanted one.
         token: Option<u64>,
     },
-    /// This number of waiters comes first.
-    Queued(usize),
-    /// This number of waiters came first, but the request's turn came before `Queued` could be reported.
-    Waited(usize),
-    /// No member comes first, but an entry on the server keeps the lock: the given obstacle, or a reservation if there is none.
-    Blocked(Option<Obstacle>),
-    /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.
-    Unqueued,
+    /// Something has changed about why the request waits.
+    Waits(WaitChange),
     /// Whether the acquire has found a line of waiters off the lock channel.
     MetLine(bool),
     /// Whether an acquire that does not wait has found several members on the lock channel.
     MetCrowd(bool),
-    /// Other members do not answer. The request waits for them.
-    Unanswered,
-    /// Whether the request's member is now searching for silent members.
-    Scanning(bool),
     /// Another acquire has pinged this one, or waits after it on the connection. That acquire may have been refused because of
     /// this one.
     Met,
     /// The request gets a subscription through which it may hold: its own, or that of another request on the connection. An
     /// inquiry that was sent before this event may have missed that subscription.
     Joins,
-    /// The server refuses a command that would help against silent members. The text has the missing ACL rule and the
-    /// server's error.
-    Hindered(Arc<str>),
-    /// A holder, or a waiter that came first, has left.
-    Freed,
     /// The attempt has failed.
     Failed(Error),
     /// The lock was held, and is lost.
@@ -71,10 +56,6 @@ pub enum RequestEvent {
     BackOff(Instant),
     /// The server has ended the connection of a silent member.
     Reaped(Option<HolderId>),
-    /// The server makes no reservation before this time, because holders of an earlier master may come back.
-    Deferred(Instant),
-    /// Another client holds the lock. So the request waits for that holder, and no longer for a new master's pause.
-    Taken,
     /// The reservation was confirmed at this time, by the clock of the deadline.
     Renewed(Time),
     /// The server has refused to renew the reservation. The request goes on trying.
@@ -93,6 +74,32 @@ pub enum RequestEvent {
     Unreserved,
 }
 
+/// A change in why a request waits. The lock object adds these up in its `WaitStatus`.
+#[derive(Debug)]
+pub enum WaitChange {
+    /// This number of waiters comes first.
+    Queued(usize),
+    /// This number of waiters came first, but the request's turn came before `Queued` could be reported.
+    Waited(usize),
+    /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.
+    Unqueued,
+    /// A holder, or a waiter that came first, has left.
+    Freed,
+    /// No member comes first, but an entry on the server keeps the lock: the given obstacle, or a reservation if there is none.
+    Blocked(Option<Obstacle>),
+    /// The server makes no reservation before this time, because holders of an earlier master may come back.
+    Paused(Instant),
+    /// Another client holds the lock. So the request waits for that holder, and no longer for a new master's pause.
+    Taken,
+    /// Other members do not answer. The request waits for them.
+    Unanswered,
+    /// Whether the request's member is now searching for silent members.
+    Scanning(bool),
+    /// The server refuses a command that would help against silent members. The text has the missing ACL rule and the
+    /// server's error.
+    Hindered(Arc<str>),
+}
+
 /// An entry that nobody needs, and that another connection has to remove.
 #[derive(Clone, Debug)]
 pub enum Orphan {
@@ -107,12 +114,12 @@ pub enum Orphan {
     },
 }
 
-/// An entry that keeps a lock without a holder, with its end.
+/// What keeps a lock without a holder, with its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// A period.
     Period(Instant),
-    /// A pause that a member has stored.
+    /// A new master's pause.
     Pause(Instant),
 }
 

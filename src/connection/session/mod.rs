@@ -38,7 +38,7 @@ mod writer_signs;
 pub use attempts::{Ask, Call, CallResult};
 pub use busy_locks::{BusyLocks, Contention};
 pub use channel::Stopped;
-pub use events::{AttemptId, Obstacle, Orphan, RequestEvent};
+pub use events::{AttemptId, Obstacle, Orphan, RequestEvent, WaitChange};
 pub(crate) use events::{Eviction, RequestObserver};
 pub use inquiries::Inquiry;
 pub(crate) use inquiries::{Backlog, Counts, Inquirer, Question, Response};

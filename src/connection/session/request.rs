@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::context::Context;
-use super::events::{AttemptId, Obstacle, RequestEvent, RequestObserver};
+use super::events::{AttemptId, Obstacle, RequestEvent, RequestObserver, WaitChange};
 use super::fault::Fault;
 use super::usage::Comeback;
 use crate::base::error::{Error, Status};
@@ -57,7 +57,7 @@ struct Reserved {
     /// What a returning holder knows of its hold from the old connection. `None` once it is back.
     comeback: Option<Comeback>,
     /// The end of a new master's pause, before which the server makes no entry.
-    deferred_until: Option<Instant>,
+    pause_ends: Option<Instant>,
     /// How many waiters come first, while that is kept from the acquire. See [`Request::tell_place`].
     untold_place: Option<usize>,
     /// Whether the first claim waits for the reply to the join, because the join could not be sent at once.
@@ -130,7 +130,7 @@ impl Request {
         self.reserved = Some(Box::new(Reserved {
             entry,
             comeback,
-            deferred_until: None,
+            pause_ends: None,
             untold_place: None,
             is_claim_put_off: false,
         }));
@@ -156,13 +156,13 @@ impl Request {
     /// Notes that another holder has the lock at this master.
     pub(super) fn meet_holder(&mut self) {
         if let Some(reserved) = &mut self.reserved {
-            reserved.deferred_until = None;
-            self.notify(RequestEvent::Taken);
+            reserved.pause_ends = None;
+            self.notify_wait(WaitChange::Taken);
         }
     }
 
-    pub(super) fn deferred_until(&self) -> Option<Instant> {
-        self.reserved.as_ref()?.deferred_until
+    pub(super) fn pause_ends(&self) -> Option<Instant> {
+        self.reserved.as_ref()?.pause_ends
     }
 
     /// Sets whether the first claim waits for the reply to the join, and returns the earlier value.
@@ -177,7 +177,7 @@ impl Request {
         let is_put_off = self.hold.phase() == Phase::Joining
             && self.reserved.as_ref().is_some_and(|reserved| reserved.is_claim_put_off);
         (is_put_off || self.hold.awaits_verdict())
-            && self.deferred_until().is_none_or(|until| until <= now)
+            && self.pause_ends().is_none_or(|until| until <= now)
     }
 
     /// Tells the acquire how many waiters come first. While a claim `is_undecided`, the number is kept for later. Otherwise an
@@ -185,7 +185,7 @@ impl Request {
     pub(super) fn tell_place(&mut self, ahead: usize, is_undecided: bool) {
         match &mut self.reserved {
             Some(reserved) if is_undecided => reserved.untold_place = Some(ahead),
-            _ => self.notify(RequestEvent::Queued(ahead)),
+            _ => self.notify_wait(WaitChange::Queued(ahead)),
         }
     }
 
@@ -200,11 +200,15 @@ impl Request {
     /// Tells the acquire that its place is out of date.
     pub(super) fn unqueue(&mut self) {
         self.take_untold_place();
-        self.notify(RequestEvent::Unqueued);
+        self.notify_wait(WaitChange::Unqueued);
     }
 
     pub(super) fn notify(&self, event: RequestEvent) {
         self.observer.notify(self.attempt, event);
+    }
+
+    pub(super) fn notify_wait(&self, change: WaitChange) {
+        self.notify(RequestEvent::Waits(change));
     }
 
     /// What other clients can learn about the acquire.
@@ -220,7 +224,7 @@ impl Request {
     pub(super) fn begin_hold(&mut self, now: Instant) {
         self.since = Since::new(now);
         if let Some(ahead) = self.take_untold_place() {
-            self.notify(RequestEvent::Waited(ahead));
+            self.notify_wait(WaitChange::Waited(ahead));
         }
     }
 
@@ -320,7 +324,7 @@ impl Request {
                     self.listing.get_or_insert_default().owed += 2;
                     commands.list_reservations(names);
                 }
-                Output::Withheld => self.notify(RequestEvent::Queued(0)),
+                Output::Withheld => self.notify_wait(WaitChange::Queued(0)),
                 Output::Deferred(wait) => self.defer(cx.now + wait),
                 Output::Confirmed(at) if self.reserved.is_some() => {
                     self.notify(RequestEvent::Renewed(at));
@@ -358,9 +362,9 @@ impl Request {
 
     fn defer(&mut self, until: Instant) {
         if let Some(reserved) = &mut self.reserved {
-            reserved.deferred_until = Some(until);
+            reserved.pause_ends = Some(until);
         }
-        self.notify(RequestEvent::Deferred(until));
+        self.notify_wait(WaitChange::Paused(until));
     }
 
     /// The pong that is stored with an entry, from which observers learn who the holder is.
@@ -451,7 +455,7 @@ impl Request {
                 true => instant(listing.pause_ends).map(Obstacle::Pause),
                 false => instant(listing.period_ends).map(Obstacle::Period),
             };
-            self.notify(RequestEvent::Blocked(obstacle));
+            self.notify_wait(WaitChange::Blocked(obstacle));
         }
     }
 }

@@ -191,7 +191,8 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
 /// others keep failing. A last attempt always connects, so that no acquire ends with the error of another.
 fn tries_again(core: &LockCore, plan: &Join) -> bool {
     plan.deadline.is_none_or(|deadline| {
-        Instant::now() + LAST_TRIES < deadline && core.inner().machine.is_stalled()
+        let now = Instant::now();
+        now + LAST_TRIES < deadline && core.inner().machine.wait_status(now).is_stalled()
     })
 }
 

@@ -18,7 +18,7 @@ use crate::base::error::Error;
 use crate::base::first_time::warn_once;
 use crate::base::mutex::lock;
 use crate::connection::session::{
-    AttemptId, Eviction, RefusingMaster, RequestEvent, RequestObserver,
+    AttemptId, Eviction, Obstacle, RefusingMaster, RequestEvent, RequestObserver, WaitChange,
 };
 use crate::connection::{Connection, LoginRetry, Pool};
 use crate::lock::state::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings, pause_hint};
@@ -240,7 +240,7 @@ impl LockCore {
 
     /// Reports a pause that a recipe has learned of, and not this lock's own acquire.
     pub(super) fn report_pause(&self, until: Instant) {
-        self.announce(&Notice::Deferred(until), self.id());
+        self.announce(&Notice::Blocked(Obstacle::Pause(until)), self.id());
     }
 
     /// Passes a notice to the log, and to the listener for waits.
@@ -248,8 +248,8 @@ impl LockCore {
         let channel = self.names.channel();
         match notice {
             // Report each pause once for the client. The parts of a semaphore or a set all meet the same one, again and again.
-            Notice::Deferred(until) if !self.pool.note_pause(*until) => return,
-            Notice::Deferred(until) => {
+            Notice::Blocked(Obstacle::Pause(until)) if !self.pool.note_pause(*until) => return,
+            Notice::Blocked(Obstacle::Pause(until)) => {
                 let left = until.saturating_duration_since(Instant::now());
                 self.handle.report_wait(WaitReason::Pause(left));
             }
@@ -307,12 +307,11 @@ impl LockCore {
             | Notice::Stalled(_)
             | Notice::Queued(_)
             | Notice::Silence(_)
-            | Notice::InPeriod(_)
+            | Notice::Blocked(_)
             | Notice::Period(_)
             | Notice::Renewed(_)
             | Notice::Shortened(_)
             | Notice::Limited(_)
-            | Notice::Deferred(_)
             | Notice::Verified
             | Notice::Suspended(_)
             | Notice::Resumed(_)
@@ -344,6 +343,7 @@ impl LockCore {
 
 impl RequestObserver for LockCore {
     fn notify(&self, attempt: AttemptId, event: RequestEvent) {
+        use WaitChange::{Blocked, Paused, Queued, Unanswered};
         match event {
             RequestEvent::Met => return self.was_met.store(true, Ordering::Release),
             RequestEvent::Joins => return self.has_joined.store(true, Ordering::Release),
@@ -352,10 +352,7 @@ impl RequestObserver for LockCore {
         }
         self.pool.busy_locks.note(self.names.channel(), &event, uptime);
         if let RequestEvent::Granted { .. }
-        | RequestEvent::Queued(_)
-        | RequestEvent::Blocked(_)
-        | RequestEvent::Deferred(_)
-        | RequestEvent::Unanswered = event
+        | RequestEvent::Waits(Queued(_) | Blocked(_) | Paused(_) | Unanswered) = event
         {
             self.handle.tally.note_answer();
         }
@@ -457,7 +454,7 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
         Notice::Silence(why) => {
             log::info!(target: "portalock::silence", channel, holder:%, state = "waiting"; "{why}");
         }
-        Notice::InPeriod(until) => log::info!(
+        Notice::Blocked(Obstacle::Period(until)) => log::info!(
             channel, holder:%, state = "waiting",
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
             "a period keeps the lock"
@@ -465,7 +462,7 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
         Notice::Unused => {
             log::info!(channel, holder:%, state = "released"; "the job has not started, so its period is given back");
         }
-        Notice::Deferred(until) => log::info!(
+        Notice::Blocked(Obstacle::Pause(until)) => log::info!(
             target: "portalock::pause",
             channel, holder:%, state = "waiting",
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();

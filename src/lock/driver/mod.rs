@@ -32,7 +32,7 @@ mod writers;
 pub(crate) use awaited::start_async;
 pub use callbacks::{AcquiredCallback, LostCallback};
 #[cfg(feature = "simulation")]
-pub use composite::recipe::{Blueprint, PartProgress};
+pub use composite::recipe::Blueprint;
 pub use composite::recipe::{ConnectionId, Granted, Limit, Parts, Plan, Recipe};
 pub use composite::refusals::Refusals;
 pub(crate) use composite::refusals::Refused;

@@ -4,16 +4,16 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::arrival::Arrival;
-use super::errors::{cancelled_error, orphan_error, pause_error};
+use super::errors::{cancelled_error, orphan_error};
 use super::io::{Action, Input, LoginChange, Notice};
 use super::join::{Expected, Join, Purpose};
 use super::removals::Removals;
 use super::retry::{Next, RetryPolicy, is_passing};
 use super::settings::Settings;
-use super::silence::Silence;
+use super::wait_status::WaitStatus;
 use crate::base::error::{Error, Result, Status};
 use crate::connection::session::{
-    Ask, AttemptId, Call, CallResult, HoldKind, Obstacle, RequestEvent, Stopped,
+    Ask, AttemptId, Call, CallResult, HoldKind, RequestEvent, Stopped,
 };
 use crate::protocol::{HolderId, Mode, Stop};
 
@@ -53,13 +53,12 @@ impl Member {
 pub(super) struct Acquire<C> {
     pub(super) stage: Stage<C>,
     pub(super) policy: RetryPolicy,
+    pub(super) wait: WaitStatus,
     pub(super) interrupt: Option<Interrupt>,
     mode: Mode,
     /// The start time, which goes into the id of every attempt. So the acquire keeps its place in the queue after a restart.
     arrival: Arrival,
     expected: Expected,
-    /// Whether the acquire had to wait for another member, or for a member's answer.
-    has_waited: bool,
     /// How many addresses the server has, and how many of them this round has tried.
     addresses: usize,
     tried: usize,
@@ -67,12 +66,8 @@ pub(super) struct Acquire<C> {
     hops: u8,
     /// Whether another address or connection can be tried at once if the latest attempt fails.
     has_alternative: bool,
-    /// Whether `Notice::Silence` was sent, which happens once for each acquire.
-    has_told_silence: bool,
     /// The status of the latest `Notice::Trouble`, so that a repeated error is reported only once.
     trouble: Option<Status>,
-    /// The status of the error after which the acquire waits for the server. Cleared when a server has answered a join.
-    pub(super) stalled_by: Option<Status>,
 }
 
 pub(super) enum Stage<C> {
@@ -102,43 +97,7 @@ pub(super) enum Interrupt {
 
 pub(super) struct Attempt<C> {
     pub(super) connection: C,
-    /// Whether a member has left since the attempt learned its place.
-    pub(super) is_hand_over: bool,
-    failure: Option<Error>,
-    /// How many waiters come first. `None` until that is known.
-    pub(super) ahead: Option<usize>,
-    /// Whether somebody is known to come first right now. If not, `ahead` may be outdated.
-    pub(super) is_queued: bool,
-    pub(super) silence: Silence,
-    /// The end of a new master's pause, before which the server makes no reservation.
-    deferred_until: Option<Instant>,
-    /// The period or pause that keeps the lock, if no holder does.
-    obstacle: Option<Obstacle>,
-}
-
-impl<C> Attempt<C> {
-    pub(super) fn on(connection: C) -> Self {
-        Self {
-            connection,
-            is_hand_over: false,
-            failure: None,
-            ahead: None,
-            is_queued: false,
-            silence: Silence::default(),
-            deferred_until: None,
-            obstacle: None,
-        }
-    }
-
-    /// Whether somebody comes first or the server pauses. An acquire that does not wait then stops this attempt.
-    fn is_blocked(&self) -> bool {
-        self.is_queued || self.deferred_until.is_some()
-    }
-
-    /// Whether the attempt waits for other members or for a pause, and not for an answer of the server.
-    fn is_answered(&self, now: Instant) -> bool {
-        self.is_queued || self.deferred_until.is_some_and(|until| now < until)
-    }
+    pub(super) failure: Option<Error>,
 }
 
 /// What one step of an acquire works with.
@@ -159,18 +118,16 @@ impl<C: Clone> Acquire<C> {
         Self {
             stage: Stage::Resolving(Resolving::Due),
             policy,
+            wait: WaitStatus::default(),
             interrupt: None,
             mode,
             arrival,
             expected,
-            has_waited: false,
             addresses: 1,
             tried: 0,
             hops: 0,
             has_alternative: false,
-            has_told_silence: false,
             trouble: None,
-            stalled_by: None,
         }
     }
 
@@ -180,15 +137,14 @@ impl<C: Clone> Acquire<C> {
 
     /// How long the acquire has waited. `None` if it did not have to wait for others.
     pub(super) fn waited(&self, now: Instant) -> Option<Duration> {
-        self.has_waited.then(|| self.policy.elapsed(now))
+        self.wait.has_waited.then(|| self.policy.elapsed(now))
     }
 
     /// Whether the attempt has to end before its time is up: it has failed, was cancelled, or is blocked and may not wait.
     pub(super) fn has_news(&self) -> bool {
-        let is_over = |attempt: &Attempt<C>| {
-            attempt.failure.is_some() || self.policy.is_impatient() && attempt.is_blocked()
-        };
-        self.interrupt.is_some() || self.attempt().is_some_and(is_over)
+        self.interrupt.is_some()
+            || self.attempt().is_some_and(|attempt| attempt.failure.is_some())
+            || self.policy.is_impatient() && self.wait.is_blocked()
     }
 
     /// Takes an event of the latest attempt. Returns `true` if the acquire has to act on it.
@@ -200,62 +156,13 @@ impl<C: Clone> Acquire<C> {
         now: Instant,
     ) -> bool {
         let Stage::Attempting(attempt) = &mut self.stage else { return false };
-        let is_news = matches!(
-            event,
-            RequestEvent::Queued(_)
-                | RequestEvent::Blocked(_)
-                | RequestEvent::Failed(_)
-                | RequestEvent::Deferred(_)
-        );
         match event {
-            RequestEvent::Blocked(obstacle) => {
-                attempt.obstacle = obstacle;
-                self.notify(RequestEvent::Queued(0), notices, settings, now);
-                notices.extend(obstacle.map(|obstacle| match obstacle {
-                    Obstacle::Period(end) => Notice::InPeriod(end),
-                    Obstacle::Pause(end) => Notice::Deferred(end),
-                }));
+            RequestEvent::Waits(change) => self.wait.note(change, notices, settings, now),
+            RequestEvent::Failed(error) => {
+                attempt.failure = Some(error);
+                true
             }
-            RequestEvent::Queued(ahead) => {
-                (self.has_waited, self.stalled_by) = (true, None);
-                (attempt.ahead, attempt.is_queued, attempt.is_hand_over) =
-                    (Some(ahead), true, false);
-                notices.push_back(Notice::Queued(ahead));
-            }
-            RequestEvent::Waited(ahead) => {
-                (self.has_waited, attempt.ahead, attempt.is_hand_over) = (true, Some(ahead), true);
-            }
-            RequestEvent::Unqueued => attempt.is_queued = false,
-            RequestEvent::Failed(error) => attempt.failure = Some(error),
-            RequestEvent::Deferred(until) => {
-                attempt.deferred_until = Some(until);
-                notices.push_back(Notice::Deferred(until));
-            }
-            RequestEvent::Taken => {
-                attempt.deferred_until = None;
-                self.policy.forget_pause();
-            }
-            RequestEvent::Unanswered => {
-                (self.has_waited, self.stalled_by) = (true, None);
-                attempt.silence.note_late();
-                if attempt.silence.is_lasting(settings.timing.unavailable, now) {
-                    self.tell_silence(notices);
-                }
-            }
-            RequestEvent::Scanning(is_scanning) => {
-                attempt.silence.note_scan(is_scanning, now);
-                return is_scanning && settings.is_gate;
-            }
-            RequestEvent::Hindered(what) => attempt.silence.note_hindrance(what),
-            RequestEvent::Freed => attempt.is_hand_over = attempt.ahead.is_some(),
-            _ => {}
-        }
-        is_news
-    }
-
-    fn tell_silence(&mut self, notices: &mut VecDeque<Notice>) {
-        if !std::mem::replace(&mut self.has_told_silence, true) {
-            notices.extend(self.attempt().map(|its| Notice::Silence(its.silence.describe())));
+            _ => false,
         }
     }
 
@@ -297,18 +204,17 @@ impl<C: Clone> Acquire<C> {
             Input::Called(CallResult::Stopped { stopped, no_answer, holder }) => {
                 let error = self.why_stopped(stopped, no_answer, holder, cx);
                 if matches!(error.status(), Status::Locked | Status::Timeout)
-                    && self.blames_silence(cx)
+                    && self.wait.blames_silence(cx.settings, cx.now)
                 {
-                    self.tell_silence(cx.notices);
+                    self.wait.tell_silence(cx.notices);
                 }
                 let doubts_topology = match stopped {
                     // The server has answered the join, so it serves this lock.
                     Stopped::Undecided | Stopped::Waiting => false,
                     Stopped::Joining if error.status() == Status::Cancelled => {
                         // On a shared connection, the attempt may have waited for another lock object, and not for the server.
-                        let has_queued =
-                            self.attempt().is_some_and(|attempt| attempt.ahead.is_some());
-                        !has_queued && self.policy.attempt_elapsed(cx.now) >= SUSPICIOUS_SILENCE
+                        self.wait.ahead.is_none()
+                            && self.policy.attempt_elapsed(cx.now) >= SUSPICIOUS_SILENCE
                     }
                     _ => doubts_topology(error.status()),
                 };
@@ -319,6 +225,7 @@ impl<C: Clone> Acquire<C> {
                 match self.after_failure(error, login_change, cx) {
                     Next::Retry(at) => {
                         self.stage = Stage::BackingOff(at);
+                        self.wait.end_attempt();
                         self.go_on(cx)
                     }
                     Next::End(error) => Action::End(Err(error), None),
@@ -406,12 +313,11 @@ impl<C: Clone> Acquire<C> {
 
     /// Ends the attempt if it has failed, or if its time is up.
     fn conclude(&mut self, cx: &Context<'_>) -> Action<C> {
-        let attempt = self.attempt();
-        if let Some(error) = attempt.and_then(|attempt| attempt.failure.clone()) {
+        if let Some(error) = self.attempt().and_then(|attempt| attempt.failure.clone()) {
             let has_alternative = self.has_alternative && error.status().is_of_connection();
             return self.fail(error, has_alternative);
         }
-        let is_answered = attempt.is_some_and(|attempt| attempt.is_answered(cx.now));
+        let is_answered = self.wait.is_answered(cx.now);
         if self.interrupt.is_some() {
             self.call(Call::Stop(Stop::Cancel), cx)
         } else if self.has_news() || self.policy.is_overdue(is_answered, cx.now) {
@@ -424,46 +330,26 @@ impl<C: Clone> Acquire<C> {
     fn why_stopped(
         &self,
         stopped: Stopped,
-        silence: Error,
+        no_answer: Error,
         holder: &str,
         cx: &Context<'_>,
     ) -> Error {
         let (Some(attempt), None) = (self.attempt(), self.interrupt) else {
             return cancelled_error();
         };
-        let is_blocked = self.policy.is_impatient() && attempt.is_blocked();
         if let Some(error) = attempt.failure.as_ref().filter(|_| stopped == Stopped::Ended) {
             return error.clone();
-        }
-        if let Some(until) = self.pause_ends(cx.now).filter(|until| is_blocked || cx.now < *until) {
-            return pause_error(until.saturating_duration_since(cx.now), cx.settings.may_be_fixed);
         }
         // Without an answer, an acquire that does not wait must not report "Locked": nobody is known to come first.
         let is_unanswered = stopped == Stopped::Joining
             || stopped == Stopped::Undecided && self.policy.is_impatient();
-        let silence = (is_unanswered && !attempt.is_queued).then_some(silence);
-        let ahead = match attempt.ahead {
-            _ if self.blames_silence(cx) => Err(attempt.silence.describe()),
-            Some(ahead) => Ok(ahead),
-            None => Err("the timeout expired before the answers arrived".to_owned()),
-        };
-        let obstacle = attempt.obstacle.and_then(|obstacle| describe(obstacle, cx.now));
-        // The holder of a semaphore's gate has no permit yet, and so cannot be the caller.
-        let holder = if cx.settings.is_gate { "somebody else" } else { holder };
-        let holder = obstacle.as_deref().unwrap_or(holder);
-        self.policy.overdue(cx.settings, holder, is_blocked, silence, ahead, cx.now)
-    }
-
-    fn blames_silence(&self, cx: &Context<'_>) -> bool {
-        let unavailable = cx.settings.timing.unavailable;
-        self.attempt()
-            .is_some_and(|its| its.silence.is_to_blame(its.ahead.is_some(), unavailable, cx.now))
-    }
-
-    /// The end of a new master's pause, as this attempt or an earlier one has heard it. In a pause, members that come first may
-    /// not hold.
-    pub(super) fn pause_ends(&self, now: Instant) -> Option<Instant> {
-        self.attempt().and_then(|attempt| attempt.deferred_until).or(self.policy.pause_ends(now))
+        self.wait.error(
+            is_unanswered.then_some(no_answer),
+            holder,
+            &self.policy,
+            cx.settings,
+            cx.now,
+        )
     }
 
     fn fail(&mut self, error: Error, has_alternative: bool) -> Action<C> {
@@ -474,7 +360,7 @@ impl<C: Clone> Acquire<C> {
 
     fn diagnose(&self, error: Error, doubts_topology: bool) -> Action<C> {
         let connection = self.attempt().map(|attempt| attempt.connection.clone());
-        Action::Diagnose { error, connection, is_waiter: self.has_waited, doubts_topology }
+        Action::Diagnose { error, connection, is_waiter: self.wait.has_waited, doubts_topology }
     }
 
     fn after_failure(
@@ -495,13 +381,17 @@ impl<C: Clone> Acquire<C> {
         // Our own old reservation may have refused us, or blocked the member ahead. If we gave up, nobody might get the lock.
         if error.status() == Status::Locked
             && cx.member.removals.may_have_blocked
-            && self.attempt().is_some_and(|attempt| attempt.obstacle.is_none())
+            && self.wait.obstacle.is_none()
         {
             return self.policy.postpone(orphan_error(), cx.now + AFTER_ORPHAN);
         }
-        let deferred = self.pause_ends(cx.now).filter(|_| error.status() == Status::Server);
-        let next = match deferred.and_then(|until| self.policy.defer(&error, until, cx.now)) {
-            Some(next) => next,
+        let pause = self.wait.known_pause(cx.now).filter(|_| error.status() == Status::Server);
+        let next = match pause.and_then(|until| self.policy.defer(&error, until, cx.now)) {
+            Some(retry @ Next::Retry(_)) => {
+                self.wait.awaited_pause = pause;
+                retry
+            }
+            Some(end) => end,
             None => self.policy.failed(error.clone(), self.has_alternative, cx.now),
         };
         if let Some(LoginChange::NewCredentials(pause)) = login_change {
@@ -510,7 +400,7 @@ impl<C: Clone> Acquire<C> {
         let status = error.status();
         // Without these notices, the program would learn of the problem only at the end.
         if matches!(next, Next::Retry(_)) && is_passing(status) {
-            if !self.has_alternative && self.stalled_by.replace(status) != Some(status) {
+            if !self.has_alternative && self.wait.stalled_by.replace(status) != Some(status) {
                 cx.notices.push_back(Notice::Stalled(error.clone()));
             }
             if self.trouble.replace(status) != Some(status) {
@@ -526,23 +416,4 @@ impl<C: Clone> Acquire<C> {
 fn doubts_topology(status: Status) -> bool {
     use Status::*;
     !matches!(status, Locked | Timeout | Cancelled | Fence | TooManyFiles)
-}
-
-/// Describes the period or pause that keeps the lock, for an error message. `None` if it has ended.
-fn describe(obstacle: Obstacle, now: Instant) -> Option<String> {
-    let (what, end) = match obstacle {
-        Obstacle::Period(end) => ("a period", end),
-        Obstacle::Pause(end) => ("a pause for holders to return to a new master", end),
-    };
-    Some(format!("{what} that ends in {}", describe_span(end.checked_duration_since(now)?)))
-}
-
-fn describe_span(span: Duration) -> String {
-    let seconds = span.as_secs();
-    match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
-        (0, 0, 0) => format!("{} ms", span.as_millis()),
-        (0, 0, seconds) => format!("{seconds}s"),
-        (0, minutes, seconds) => format!("{minutes}m {seconds}s"),
-        (hours, minutes, _) => format!("{hours}h {minutes}m"),
-    }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::join::Join;
 use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
-use crate::connection::session::{AttemptId, Call, CallResult, Orphan};
+use crate::connection::session::{AttemptId, Call, CallResult, Obstacle, Orphan};
 use crate::protocol::hold::Storage;
 use crate::protocol::{HoldTimeouts, HolderId};
 
@@ -105,10 +105,8 @@ pub enum Notice {
     Queued(usize),
     /// Silent members hold the acquire up. The text describes them for the user. An acquire reports this once.
     Silence(String),
-    /// A period keeps the lock until this time.
-    InPeriod(Instant),
-    /// A new master makes no reservation before this time.
-    Deferred(Instant),
+    /// A period or a new master's pause keeps the lock.
+    Blocked(Obstacle),
     /// The acquire has ended the connection of a silent member.
     Reaped(Option<HolderId>),
     /// The acquire has ended without the lock. The time is how long it has waited for others.

@@ -15,6 +15,7 @@ use super::retry::RetryPolicy;
 use super::returning::{self, Return};
 use super::settings::Settings;
 use super::time_limit::TimeLimit;
+use super::wait_status::WaitStatus;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
@@ -159,29 +160,9 @@ impl<C: Clone> Machine<C> {
         self.is_latest(Some(hold)) && self.acquiring().is_some()
     }
 
-    /// Whether the current acquire knows that another member, or a reservation, comes first.
-    pub fn is_queued(&self) -> bool {
-        self.acquiring().and_then(Acquire::attempt).is_some_and(|attempt| attempt.is_queued)
-    }
-
-    /// How many waiters come before the current acquire, if that is known.
-    pub fn ahead(&self) -> Option<usize> {
-        self.acquiring()?.attempt()?.ahead
-    }
-
-    /// Since when the current acquire scans for silent members.
-    pub fn scans_since(&self) -> Option<Instant> {
-        self.acquiring()?.attempt()?.silence.since
-    }
-
-    /// The end of a new master's pause for which the current acquire waits.
-    pub fn deferred_until(&self, now: Instant) -> Option<Instant> {
-        self.acquiring()?.pause_ends(now).filter(|end| now < *end)
-    }
-
-    /// Whether the current acquire waits for the server: it has paused after an error, and no join was answered since.
-    pub fn is_stalled(&self) -> bool {
-        self.acquiring().is_some_and(|acquire| acquire.stalled_by.is_some())
+    /// Why the current acquire waits. Without an acquire, the status gives no reason.
+    pub fn wait_status(&self, now: Instant) -> WaitStatus {
+        self.acquiring().map(|acquire| acquire.wait.at(now)).unwrap_or_default()
     }
 
     /// Whether this acquire has ended or has to act now, so that its thread must stop waiting.
@@ -400,7 +381,7 @@ impl<C: Clone> Machine<C> {
     pub fn joins_on(&mut self, join: &Join, connection: C) {
         match &mut self.state {
             State::Acquiring(acquire) if join.attempt == self.member.attempt => {
-                acquire.stage = Stage::Attempting(Attempt::on(connection));
+                acquire.stage = Stage::Attempting(Attempt { connection, failure: None });
             }
             State::Suspended(_, returning) if join.attempt == self.member.attempt => {
                 returning.connection = Some(connection);
@@ -610,7 +591,7 @@ impl<C: Clone> Machine<C> {
             return false;
         };
         let is_closed = acquire.interrupt == Some(Interrupt::Close);
-        let (waited, is_hand_over) = (acquire.waited(now.instant), attempt.is_hand_over);
+        let (waited, is_hand_over) = (acquire.waited(now.instant), acquire.wait.is_hand_over);
         let connection = attempt.connection.clone();
         let span = Some(self.settings.hold_at_least).filter(|span| !span.is_zero());
         self.period = span.map(|span| Period::new(span, id, true, now));

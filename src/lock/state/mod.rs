@@ -17,6 +17,7 @@
 //! `reconnect` is suspended, and it can be released like a held one. A lost lock can be acquired again without a release.
 //!
 //! This folder may use types of `connection::session` and `protocol`. Start with `io`, then read `lock`.
+//! `wait_status` says why an acquire waits.
 
 mod acquire;
 mod arrival;
@@ -32,8 +33,8 @@ mod removals;
 mod retry;
 mod returning;
 mod settings;
-mod silence;
 mod time_limit;
+mod wait_status;
 
 pub use arrival::Arrival;
 pub use errors::pause_error;
@@ -44,6 +45,7 @@ pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now};
 pub use join::Join;
 pub use lock::Machine;
 pub use release::Release;
-pub(crate) use retry::THIS_PROCESS;
-pub(crate) use retry::{MOST_PAUSES, is_passing};
+pub(crate) use retry::is_passing;
 pub use settings::Settings;
+pub(crate) use wait_status::THIS_PROCESS;
+pub use wait_status::WaitStatus;

@@ -3,26 +3,17 @@
 
 use std::time::{Duration, Instant};
 
-use super::settings::Settings;
 use crate::base::backoff::Backoff;
 use crate::base::error::{Error, Status};
 use crate::base::options::{MAX_SPAN, Wait};
+use crate::base::pauses::Pauses;
 use crate::protocol::hold::ASK_IN_PAUSE;
 
-/// The first and the longest pause between two attempts. The pause doubles each time.
+/// The first and the longest wait between two attempts. The wait doubles each time.
 const BACKOFF: Backoff = Backoff::from_millis(10, 250);
 
 /// How long after the announced end of a pause an acquire tries again. The server's clock may run slower than ours.
 const DEFER_SLACK: Duration = Duration::from_millis(100);
-
-/// How many pauses of new masters a single attempt waits out. A rolling update of three servers can cause three.
-pub(crate) const MOST_PAUSES: u8 = 3;
-
-/// How a message names the holder if that is in this process, and so may be the very thread that waits.
-pub(crate) const THIS_PROCESS: &str = "this process";
-/// The library does not know which thread holds a lock. A binding that does know replaces this hint, found by its last four
-/// words.
-const MAY_BE_NESTED: &str = "; that may be the caller itself, and locks are not reentrant";
 
 /// The retries of one acquire.
 pub(super) struct RetryPolicy {
@@ -33,14 +24,12 @@ pub(super) struct RetryPolicy {
     deadline: Option<Instant>,
     /// Extends the deadline for the first attempt.
     first: Option<FirstAttempt>,
-    /// The end of a new master's pause. Even an acquire that does not wait for members waits for that.
-    pause_ends: Option<Instant>,
-    /// How many pauses have restarted the time limit of a single attempt, and from when that limit counts now.
-    pauses: u8,
-    timed_from: Instant,
+    /// The time limit of a single attempt. It counts from the start, and anew from the end of each of the `pauses`.
+    patience: Duration,
+    pauses: Pauses,
     /// When the current attempt began.
     begun: Instant,
-    pause: Backoff,
+    backoff: Backoff,
     /// The error of the previous attempt.
     before: Option<Error>,
 }
@@ -85,6 +74,7 @@ impl RetryPolicy {
         step: Duration,
         now: Instant,
     ) -> Self {
+        let patience = patience.min(MAX_SPAN);
         let (once, span) = match wait {
             Wait::Once => (true, Some(patience)),
             Wait::For(Duration::ZERO) => (true, Some(patience)),
@@ -92,7 +82,7 @@ impl RetryPolicy {
             Wait::Forever | Wait::Default => (false, None),
         };
         let deadline = span.map(|span| now + span.min(MAX_SPAN));
-        let (step, end) = (step.min(MAX_SPAN), now + patience.min(MAX_SPAN));
+        let (step, end) = (step.min(MAX_SPAN), now + patience);
         // A waiter from the line takes its last step just before the deadline.
         let end = deadline.filter(|_| !once).map_or(end, |deadline| end.max(deadline + step));
         Self {
@@ -101,11 +91,10 @@ impl RetryPolicy {
             started: now,
             deadline,
             first: Some(FirstAttempt { step, stepped: now, end }),
-            pause_ends: None,
-            pauses: 0,
-            timed_from: now,
+            patience,
+            pauses: Pauses::default(),
             begun: now,
-            pause: BACKOFF,
+            backoff: BACKOFF,
             before: None,
         }
     }
@@ -189,7 +178,7 @@ impl RetryPolicy {
             return Next::End(self.before.take().unwrap_or(error));
         }
         // A single attempt that has met a pause tries again, because a further failover may have caused this error.
-        let is_last = self.once && !at_once && self.pauses == 0;
+        let is_last = self.once && !at_once && self.pauses.latest_end().is_none();
         if over || !is_passing(error.status()) || is_last {
             return Next::End(error);
         }
@@ -197,8 +186,7 @@ impl RetryPolicy {
         if at_once {
             return Next::Retry(now);
         }
-        let rested = now + self.pause.advance();
-        Next::Retry(rested)
+        Next::Retry(now + self.backoff.advance())
     }
 
     /// Allows another attempt at this time, after an error that would end the acquire.
@@ -208,30 +196,19 @@ impl RetryPolicy {
     }
 
     /// Makes an acquire that does not wait for members wait for the end of a new master's pause. The lock may be free, so giving
-    /// up would skip the program's work. A single attempt gets its time again after each pause, up to [`MOST_PAUSES`] times.
+    /// up would skip the program's work. A single attempt gets its time again after each pause, unless they are too many.
     pub fn defer(&mut self, error: &Error, until: Instant, now: Instant) -> Option<Next> {
         if !self.non_blocking {
             return None;
         }
-        if self.once && (self.pauses == 0 || until > self.timed_from + ASK_IN_PAUSE) {
-            if self.pauses == MOST_PAUSES {
+        if self.once {
+            if !self.pauses.wait_out(until) {
                 return Some(Next::End(error.clone()));
             }
-            self.deadline = self.deadline.map(|deadline| until + (deadline - self.timed_from));
-            (self.pauses, self.timed_from) = (self.pauses + 1, until);
+            self.deadline = self.pauses.latest_end().map(|end| end + self.patience);
         }
-        (self.pause_ends, self.first) = (Some(until), None);
+        self.first = None;
         Some(self.postpone(error.clone(), (until + DEFER_SLACK).min(now + ASK_IN_PAUSE)))
-    }
-
-    /// Stops waiting for the pause, because another holder has returned and keeps the lock anyway.
-    pub fn forget_pause(&mut self) {
-        self.pause_ends = None;
-    }
-
-    /// The end of the pause that the acquire waits for. `None` if that is over.
-    pub fn pause_ends(&self, now: Instant) -> Option<Instant> {
-        self.pause_ends.filter(|end| now < *end)
     }
 
     /// The error of an acquire whose time ended between two attempts: that of the last attempt.
@@ -240,43 +217,12 @@ impl RetryPolicy {
         self.before.take().unwrap_or_else(none)
     }
 
-    /// The error of an attempt that was stopped because its time was up, or because another member comes first and the
-    /// acquire does not wait (`queued`).
-    ///
-    /// `silence` is the error of a server that has not answered yet. `ahead` is the number of waiters that come first,
-    /// or why that is unknown.
-    pub fn overdue(
-        &self,
-        settings: &Settings,
-        holder: &str,
-        queued: bool,
-        silence: Option<Error>,
-        ahead: std::result::Result<usize, String>,
-        now: Instant,
-    ) -> Error {
-        let waited = self.elapsed(now).as_millis();
-        let name = settings.names.channel();
-        let subject = (!settings.is_of_semaphore).then(|| format!("lock {name:?}"));
-        if queued {
-            let subject = subject.as_deref().unwrap_or("one");
-            return Error::new(Status::Locked, format!("{holder} holds {subject}"));
-        }
-        if let Some(silence) = silence {
-            let text = format!("the server has not answered for {waited} ms: {silence}");
-            return Error::new(Status::Unresponsive, text);
-        }
+    /// The status of an acquire whose time is up while it waits for other members. They have the time `unavailable` to answer.
+    pub fn overdue_status(&self, unavailable: Duration, now: Instant) -> Status {
         // Members count as holders only after they have had their time to answer. Before that, the lock may be free.
         let is_over = !self.once && self.is_overdue(true, now);
-        let is_early = is_over && self.attempt_elapsed(now) < settings.timing.unavailable;
-        let status = if self.non_blocking && !is_early { Status::Locked } else { Status::Timeout };
-        let who = match ahead {
-            Err(why) => why,
-            Ok(0) => format!("{holder} holds it, and no other waiter is ahead"),
-            Ok(n) => format!("{holder} holds it (waiters ahead: {n})"),
-        };
-        let hint = if holder == THIS_PROCESS { MAY_BE_NESTED } else { "" };
-        let failure = subject.map(|subject| format!("{subject} not acquired in {waited} ms: "));
-        Error::new(status, format!("{}{who}{hint}", failure.unwrap_or_default()))
+        let is_early = is_over && self.attempt_elapsed(now) < unavailable;
+        if self.non_blocking && !is_early { Status::Locked } else { Status::Timeout }
     }
 }
 
@@ -306,7 +252,6 @@ mod tests {
                     Some(Next::Retry(_))
                 ));
                 assert!(matches!(policy.failed(down.clone(), false, at(now)), Next::Retry(_)));
-                policy.forget_pause();
             }
             assert_eq!(policy.deadline(), Some(at(start + 15 + 7)));
         }

@@ -44,9 +44,10 @@ impl Gathering {
                     Ok(true) => held.push(slot),
                     Ok(false) if expected_by.is_none() => {}
                     Ok(false)
-                        if parts_of(slot, config).any(|part| parts.progress(part).is_blocked()) =>
+                        if parts_of(slot, config)
+                            .any(|part| parts.wait_status(part).is_blocked()) =>
                     {
-                        is_paused |= parts.progress(SLOTS + slot).pause_ends.is_some();
+                        is_paused |= parts.wait_status(SLOTS + slot).pause_ends.is_some();
                     }
                     Ok(false) => {
                         expected += usize::from(expected_by.is_some_and(|time| !parts.is_due(time)))
@@ -88,8 +89,8 @@ impl Gathering {
 
     /// The number of slots at which the acquire is known to wait for another client, and not for a pause.
     pub(super) fn queued(&self, parts: &dyn Parts) -> usize {
-        let progress = self.open.iter().map(|open| parts.progress(SLOTS + open.slot));
-        progress.filter(|slot| slot.is_queued && slot.pause_ends.is_none()).count()
+        let statuses = self.open.iter().map(|open| parts.wait_status(SLOTS + open.slot));
+        statuses.filter(|slot| slot.is_queued && slot.pause_ends.is_none()).count()
     }
 
     fn candidates(&self) -> usize {

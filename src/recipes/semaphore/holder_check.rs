@@ -73,7 +73,7 @@ impl HolderCheck {
             let part = SLOTS + slot;
             let stays = !is_over
                 && matches!(limit.acquire(parts, part), Ok(false))
-                && !parts.progress(part).is_blocked();
+                && !parts.wait_status(part).is_blocked();
             self.connection = self.connection.or_else(|| parts.connection(part));
             if !stays {
                 parts.give_up(part);

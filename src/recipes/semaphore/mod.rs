@@ -5,7 +5,6 @@ mod gathering;
 mod holder_check;
 mod lobby;
 mod offers;
-mod pauses;
 pub(crate) mod places;
 mod queue;
 pub(crate) mod recipe;

@@ -131,7 +131,9 @@ impl Queue {
         parts: &dyn Parts,
     ) -> Option<Instant> {
         let at_gate = self.reservations.as_ref()?.pause_ends();
-        (0..config.permits()).find_map(|slot| parts.progress(SLOTS + slot).pause_ends).or(at_gate)
+        (0..config.permits())
+            .find_map(|slot| parts.wait_status(SLOTS + slot).pause_ends)
+            .or(at_gate)
     }
 
     fn gate(&self) -> usize {
@@ -234,7 +236,7 @@ impl Queue {
         }
         let has_to_wait = match &mut self.turn {
             Some(turn) => turn.wait(&self.offers, self.reservations.as_mut(), config, parts)?,
-            None => parts.progress(gate).is_queued,
+            None => parts.wait_status(gate).is_queued,
         };
         let draws_now = has_to_wait && !std::mem::replace(&mut self.needs_ticket, true);
         Ok(draws_now.then_some(Step::Waiting))
@@ -249,7 +251,7 @@ impl Queue {
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Option<HolderCheck> {
-        let silent_since = parts.progress(self.gate()).scans_since;
+        let silent_since = parts.wait_status(self.gate()).scans_since;
         let is_due = self.offers.has_to_check
             || silent_since.is_some_and(|since| {
                 // A check can end before it has left its notes. So it is repeated whenever the silence has lasted four times as

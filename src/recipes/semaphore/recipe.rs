@@ -5,22 +5,27 @@
 //! so that a client with another number notices the conflict.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::config::{LOBBY, SIZE, SemaphoreConfig};
 use super::holder_check::HolderCheck;
 use super::lobby::{Exit, Lobby};
 use super::offers::OfferQueue;
-use super::pauses::Pauses;
 use super::queue::{Entrance, Queue};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result};
 use crate::base::options::LockOptions;
+use crate::base::pauses::Pauses;
 use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe, Refusals};
 use crate::lock::state::is_passing;
 use crate::protocol::Names;
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::redis::resp::OfferStep;
+
+/// For how many unavailable timeouts after a new master's pause a single attempt still retries. With default options, a plain
+/// lock has as long.
+const AFTER_PAUSE: u32 = 7;
+const RETRY_EVERY: Duration = Duration::from_millis(250);
 
 impl Client {
     /// Makes a lock object for one permit of a semaphore with 1 to [`MAX_PERMITS`](crate::MAX_PERMITS). Sends nothing to the server. At
@@ -125,20 +130,26 @@ impl Semaphore {
         queue.had_ticket
     }
 
-    /// Restarts a single attempt that has failed because of the server, during a pause or soon after. Returns whether it
-    /// restarts.
+    /// Restarts a single attempt that has failed because of the server, during a new master's pause or soon after: all permits
+    /// may be free then. The slots retry by themselves, as any lock does, but the gate and the counts know nothing of the pause.
+    /// Returns whether the attempt restarts.
     fn retries(&mut self, error: Option<&Error>, parts: &mut dyn Parts) -> bool {
-        if let Step::Queue(queue) = &self.step {
-            self.pauses.note(queue.pause_ends(&self.config, parts));
+        if let Step::Queue(queue) = &self.step
+            && let Some(end) = queue.pause_ends(&self.config, parts)
+        {
+            self.pauses.wait_out(end);
         }
-        let Some(time) = self.pauses.retry_at(&self.config, parts.now()) else { return false };
+        let (now, overtime) = (parts.now(), self.config.patience() * AFTER_PAUSE);
+        if self.pauses.latest_end().is_none_or(|end| end + overtime <= now) {
+            return false;
+        }
         let has_failed =
             parts.loss().is_some() || error.is_some_and(|error| is_passing(error.status()));
         if has_failed {
             parts.give_up_from(0);
             self.leave(parts);
-            self.step = Step::Resting(time);
-            parts.wake_at(time);
+            self.step = Step::Resting(now + RETRY_EVERY);
+            parts.wake_at(now + RETRY_EVERY);
         }
         has_failed
     }

@@ -50,9 +50,9 @@ impl Reservations {
                 Some(Answer { asked, is_full: holders.held >= config.permits(), pause_ends });
             self.pause(gate, parts);
         }
-        let gap = ASK_EVERY.saturating_mul(
-            u32::try_from(parts.progress(gate).ahead / WAITERS_PER_STEP + 1).unwrap_or(u32::MAX),
-        );
+        let ahead = parts.wait_status(gate).ahead.unwrap_or(0);
+        let gap = ASK_EVERY
+            .saturating_mul(u32::try_from(ahead / WAITERS_PER_STEP + 1).unwrap_or(u32::MAX));
         if self.asked.is_none_or(|asked| parts.is_due(asked + gap)) {
             self.ask(gate, config, parts);
             parts.wake_at(parts.now() + gap);

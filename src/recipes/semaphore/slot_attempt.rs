@@ -99,7 +99,7 @@ impl SlotAttempt {
             Err(error) if is_taken(&error) => return Ok(Some(Outcome::Taken)),
             is_held => is_held?,
         };
-        if !is_held && parts.progress(SLOTS + self.slot).is_blocked() {
+        if !is_held && parts.wait_status(SLOTS + self.slot).is_blocked() {
             return Ok(Some(Outcome::Taken));
         }
         self.size.advance(config, parts, limit)?;

@@ -71,8 +71,8 @@ impl TurnAtGate {
     }
 
     fn check_movement(&mut self, config: &SemaphoreConfig, parts: &dyn Parts) -> Result<()> {
-        let gate = parts.progress(BUSY_GATE);
-        self.ahead = self.ahead.max(gate.ahead);
+        let gate = parts.wait_status(BUSY_GATE);
+        self.ahead = self.ahead.max(gate.ahead.unwrap_or(0));
         let (times, why) = if gate.is_queued {
             (
                 STANDSTILL.saturating_add(self.ahead),

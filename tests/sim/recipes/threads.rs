@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use portalock::protocol::Mode;
 use portalock::simulation::{
-    Action, Blueprint, ConnectionId, HoldId, HoldStatus, Inquiry, Job, Limit, Machine,
-    PartProgress, Parts, Recipe, Release, Settings, mode_of, pause_error,
+    Action, Blueprint, ConnectionId, HoldId, HoldStatus, Inquiry, Job, Limit, Machine, Parts,
+    Recipe, Release, Settings, WaitStatus, mode_of, pause_error,
 };
 use portalock::{Error, Loss, Result, Wait};
 
@@ -285,9 +285,9 @@ impl Parts for Composite<'_> {
         }
     }
 
-    fn progress(&self, part: usize) -> PartProgress {
+    fn wait_status(&self, part: usize) -> WaitStatus {
         self.built(part)
-            .map(|part| PartProgress::of(&self.world.parts[part].machine, self.now()))
+            .map(|part| self.world.parts[part].machine.wait_status(self.now()))
             .unwrap_or_default()
     }
 

@@ -3,7 +3,7 @@
 
 use super::{Abandoned, Membership};
 use crate::connection::session::context::Context;
-use crate::connection::session::events::RequestEvent;
+use crate::connection::session::events::{RequestEvent, WaitChange};
 use crate::protocol::{Time, hold};
 use crate::redis::transport::Transport;
 
@@ -47,7 +47,8 @@ impl Membership {
         if let Some(abandoned) = &mut self.abandoned
             && self.contender.suspects_silence()
         {
-            abandoned.causes.extend([RequestEvent::Unanswered, RequestEvent::Scanning(true)]);
+            let silence = [WaitChange::Unanswered, WaitChange::Scanning(true)];
+            abandoned.causes.extend(silence.map(RequestEvent::Waits));
         }
     }
 

@@ -6,7 +6,7 @@ use super::{Membership, priority};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::connection::session::context::Context;
-use crate::connection::session::events::RequestEvent;
+use crate::connection::session::events::{RequestEvent, WaitChange};
 use crate::connection::session::fault::Fault;
 use crate::connection::session::master_check::RefusingMaster;
 use crate::connection::session::request::{Member, Request};
@@ -132,7 +132,7 @@ impl Membership {
     ) -> Request {
         let mut before = std::mem::replace(&mut self.request, next);
         self.let_go(&mut before, cx);
-        self.request.notify(RequestEvent::Freed);
+        self.request.notify_wait(WaitChange::Freed);
         if !self.request.hold.is_held() && !self.request.hold.is_returning() {
             self.request.begin_hold(cx.now);
         }
@@ -186,9 +186,9 @@ impl Membership {
     }
 
     /// Tells `to`, which waits for this membership, until when a new master pauses, if it does.
-    pub(in crate::connection::session) fn pass_on_deferral(&self, to: &Self, now: Instant) {
-        if let Some(until) = self.request.deferred_until().filter(|until| now < *until) {
-            to.request.notify(RequestEvent::Deferred(until));
+    pub(in crate::connection::session) fn pass_on_pause(&self, to: &Self, now: Instant) {
+        if let Some(until) = self.request.pause_ends().filter(|until| now < *until) {
+            to.request.notify_wait(WaitChange::Paused(until));
         }
     }
 

@@ -7,7 +7,7 @@ use super::{Membership, databases};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::connection::session::context::Context;
-use crate::connection::session::events::RequestEvent;
+use crate::connection::session::events::{RequestEvent, WaitChange};
 use crate::connection::session::usage::Usage;
 use crate::protocol::hold::{self, End, KeyCheck};
 use crate::protocol::wire;
@@ -91,7 +91,7 @@ impl Membership {
         let suspected = self.contender.suspects_silence();
         self.contender.handle(self.time(now), input);
         if self.contender.suspects_silence() != suspected {
-            self.report_cause(RequestEvent::Scanning(!suspected));
+            self.report_cause(RequestEvent::Waits(WaitChange::Scanning(!suspected)));
         }
         if self.contender.is_scanning() != was_scanning {
             self.reset_search();
@@ -114,8 +114,10 @@ impl Membership {
             Input::Ping(ping) if ping.asker != Asker::Observer => RequestEvent::Met,
             _ if self.contender.phase() != Phase::Waiting => return,
             Input::Timer(Timer::AskAgain) if self.contender.awaits_delivery() => return,
-            Input::Timer(Timer::AskAgain | Timer::ReapScan) => RequestEvent::Unanswered,
-            Input::Event(Event::Left(_)) => RequestEvent::Freed,
+            Input::Timer(Timer::AskAgain | Timer::ReapScan) => {
+                RequestEvent::Waits(WaitChange::Unanswered)
+            }
+            Input::Event(Event::Left(_)) => RequestEvent::Waits(WaitChange::Freed),
             _ => return,
         };
         self.report_cause(event);
@@ -246,7 +248,7 @@ impl Membership {
     /// Reports that the server refuses a command. `rule` is the ACL rule that would allow it.
     pub(super) fn report_refusal(&mut self, rule: &str, words: &str) {
         let what = format!("what the rule {rule} allows: {words}");
-        self.report_cause(RequestEvent::Hindered(what.into()));
+        self.report_cause(RequestEvent::Waits(WaitChange::Hindered(what.into())));
     }
 
     /// Turns a message into an input of the contender. Returns `None` for a message that is not part of the protocol.

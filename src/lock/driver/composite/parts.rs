@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-use super::recipe::{Blueprint, ConnectionId, PartProgress, Parts};
+use super::recipe::{Blueprint, ConnectionId, Parts};
 use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
 use crate::base::options::Wait;
@@ -20,7 +20,7 @@ use crate::lock::driver::lingering::LingeringLocks;
 use crate::lock::driver::lock_core::LockCore;
 use crate::lock::driver::lockable::Lockable;
 use crate::lock::driver::random::random;
-use crate::lock::state::{Job, Release, pause_error};
+use crate::lock::state::{Job, Release, WaitStatus, pause_error};
 
 /// The parts of a composite, each built at its first use: a semaphore can have hundreds, and most acquires need three.
 pub(super) struct BuiltParts {
@@ -132,8 +132,8 @@ impl Parts for BuiltParts {
         }
     }
 
-    fn progress(&self, part: usize) -> PartProgress {
-        let of = |core: &Arc<LockCore>| PartProgress::of(&core.inner().machine, Instant::now());
+    fn wait_status(&self, part: usize) -> WaitStatus {
+        let of = |core: &Arc<LockCore>| core.inner().machine.wait_status(Instant::now());
         self.core(part).map(of).unwrap_or_default()
     }
 

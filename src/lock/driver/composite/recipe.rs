@@ -8,7 +8,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::Loss;
 use crate::base::options::{LockOptions, MAX_SPAN, Wait};
 use crate::connection::session::Inquiry;
-use crate::lock::state::Machine;
+use crate::lock::state::WaitStatus;
 use crate::protocol::Names;
 
 /// Decides which parts a composite acquires, in which order, and when they make a hold.
@@ -93,7 +93,7 @@ pub trait Parts {
     /// Gives up this part and all later ones, the last one first.
     fn give_up_from(&mut self, part: usize);
     /// Returns why a part waits.
-    fn progress(&self, part: usize) -> PartProgress;
+    fn wait_status(&self, part: usize) -> WaitStatus;
     /// Returns whether another acquire has met this part since the last call, and so may have been refused.
     fn take_met(&mut self, part: usize) -> bool;
     /// Returns whether this part has joined its lock since the last call, for the first time or again.
@@ -127,38 +127,6 @@ pub trait Parts {
 /// Tells the connections of a composite apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionId(pub usize);
-
-/// Why a part waits.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct PartProgress {
-    /// Another member, or an entry, is known to come first.
-    pub(crate) is_queued: bool,
-    /// How many waiters come first. 0 if that is unknown.
-    pub(crate) ahead: usize,
-    /// The end of a new master's pause, if the part waits for one.
-    pub(crate) pause_ends: Option<Instant>,
-    /// The part cannot use its server, and keeps trying.
-    pub(crate) is_stalled: bool,
-    /// Since when the part scans for silent members. Only a few waiters of a lock do that.
-    pub(crate) scans_since: Option<Instant>,
-}
-
-impl PartProgress {
-    /// Reads the progress from the machine of a part.
-    pub fn of<C: Clone>(machine: &Machine<C>, now: Instant) -> Self {
-        Self {
-            is_queued: machine.is_queued(),
-            ahead: machine.ahead().unwrap_or(0),
-            pause_ends: machine.deferred_until(now),
-            is_stalled: machine.is_stalled(),
-            scans_since: machine.scans_since(),
-        }
-    }
-
-    pub(crate) fn is_blocked(self) -> bool {
-        self.is_queued || self.pause_ends.is_some()
-    }
-}
 
 /// What a recipe tells the composite about a hold, in addition to the parts that are held.
 #[derive(Default)]

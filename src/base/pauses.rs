@@ -1,0 +1,40 @@
+//! Tells the pauses of new masters apart. A pause has no id: a client knows only its end, which it computes anew from each reply.
+
+use std::time::{Duration, Instant};
+
+/// Replies take different times, so the computed ends of one pause vary. Only an end that is this much later is a new pause.
+const SPREAD: Duration = Duration::from_secs(1);
+/// How many pauses a single attempt waits out. A rolling update of three servers can cause three.
+const MOST: u8 = 3;
+
+/// The pauses that a client or an acquire has met.
+#[derive(Default)]
+pub(crate) struct Pauses {
+    waited_out: u8,
+    latest_end: Option<Instant>,
+}
+
+impl Pauses {
+    pub(crate) fn latest_end(&self) -> Option<Instant> {
+        self.latest_end
+    }
+
+    fn is_new(&self, end: Instant) -> bool {
+        self.latest_end.is_none_or(|latest| end > latest + SPREAD)
+    }
+
+    /// Notes a pause for a client, which reports each pause once. Returns whether the pause is new.
+    pub(crate) fn note(&mut self, end: Instant) -> bool {
+        let is_new = self.is_new(end);
+        self.latest_end = Some(end);
+        is_new
+    }
+
+    /// Notes a pause for a single attempt, which must not wait forever. Returns `false` if the pause is one too many.
+    pub(crate) fn wait_out(&mut self, end: Instant) -> bool {
+        if self.is_new(end) && self.waited_out < MOST {
+            *self = Self { waited_out: self.waited_out + 1, latest_end: Some(end) };
+        }
+        !self.is_new(end)
+    }
+}
