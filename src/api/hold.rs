@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::lock::Lock;
 use crate::base::error::{Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
-use crate::lock::driver::{Operation, start_async};
+use crate::lock::driver::{EventKind, Operation, start_async};
 use crate::lock::state::{HoldId, Release, not_held_error};
 use crate::protocol::Mode;
 
@@ -18,8 +18,8 @@ use crate::protocol::Mode;
 #[derive(Debug)]
 #[must_use = "dropping the hold releases the lock"]
 pub struct Hold<'a> {
-    pub(super) lock: &'a Lock,
-    pub(super) id: HoldId,
+    lock: &'a Lock,
+    id: HoldId,
 }
 
 impl Lock {
@@ -160,6 +160,19 @@ impl<'a> Hold<'a> {
     /// the state was that of this hold.
     fn is_latest(&self) -> bool {
         self.lock.handle().latest_hold() == self.id
+    }
+
+    /// Begins a verification or release. Returns `false` if it has succeeded at once, and `true` if the event queue gets its
+    /// result.
+    pub(crate) fn start(
+        &self,
+        begin: impl FnOnce(&Self) -> Operation,
+        event: fn(u64, Result<()>) -> EventKind,
+    ) -> Result<bool> {
+        self.lock.check_start(None, false)?;
+        let (core, hold) = (self.lock.core.clone(), self.id.0);
+        let outcome = begin(self).start(move |outcome| core.handle().report(event(hold, outcome)));
+        outcome.map_or(Ok(true), |outcome| outcome.map(|()| false))
     }
 }
 

@@ -9,7 +9,6 @@ mod entries;
 mod hold;
 pub(crate) mod lock;
 pub(crate) mod log_line;
-mod started;
 
 pub use client::Client;
 pub use hold::Hold;

@@ -1,5 +1,5 @@
 //! Runs blocking commands on the master of a slot. This serves everything but locks: observers, witnesses, the removal of
-//! leftover entries, and checks of a new password.
+//! leftover entries, and checks of a new password or a new master.
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex};
@@ -9,19 +9,23 @@ use super::idle_connections::IdleConnections;
 use super::pooled_blocking::PooledBlockingConnection;
 use crate::base::cancellation::{Cancellation, UNCANCELLABLE};
 use crate::base::error::{Error, Result, Status};
+use crate::base::mutex::lock;
 use crate::base::stats::Counters;
-use crate::connection::session::MasterCheck;
+use crate::connection::session::{MasterCheck, RefusingMaster};
 use crate::redis::resp::Login;
-use crate::redis::server::BlockingConnection;
+use crate::redis::server::{BlockingConnection, ask_master_id};
 use crate::redis::transport::Address;
 use crate::routing::Target;
-use crate::runtime::uptime;
+use crate::runtime::{spawn, uptime};
 
 /// How long work in the background waits for addresses. The system's resolver usually gives up earlier.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(60);
 /// If a call is cancelled after the server was silent for this long, that counts as a failure of the address. Some programs
 /// cancel every slow query before its timeout, and would otherwise keep asking a dead address.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(500);
+/// A check for a new master may take the session timeout divided by this. After a lost packet there must be time left for another
+/// check, and for the holder's return.
+const PATIENCE_PART: u32 = 4;
 
 /// Which connection carries the commands, and how much time they have.
 #[derive(Clone, Copy)]
@@ -129,6 +133,34 @@ impl Connector {
             via.cancellation().check()?;
         }
         outcome
+    }
+
+    /// Whether the URL is known to lead to another master than `master`. Starts a check in the background if one is due.
+    /// `src/connection/session/master_check.rs` says when that is, and what the result proves.
+    pub(crate) fn is_replaced(
+        &self,
+        master: &RefusingMaster<'_>,
+        session: Duration,
+        now: Instant,
+    ) -> bool {
+        if lock(&self.master_check).begin(master, session, now) {
+            self.check_master(session);
+        }
+        lock(&self.master_check).has_found_other(master)
+    }
+
+    /// Looks the server up and asks it for its id. Both can block, so this starts a thread. If that fails, the holder
+    /// stays, and a later refusal tries again.
+    fn check_master(&self, session: Duration) {
+        let own = self.clone();
+        let patience = (session / PATIENCE_PART).min(self.connect_timeout);
+        let started = spawn("portalock-check", move || {
+            let id = own.run(None, Via::Background { patience, login: None }, &ask_master_id);
+            lock(&own.master_check).end(id.ok().flatten(), Instant::now());
+        });
+        if started.is_err() {
+            lock(&self.master_check).end(None, Instant::now());
+        }
     }
 
     /// Closes the pooled connections of observers.

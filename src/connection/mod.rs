@@ -11,7 +11,6 @@ mod credentials;
 mod driver;
 mod idle_connections;
 mod list_caches;
-mod master_check;
 mod master_monitor;
 mod network_path;
 mod orphans;

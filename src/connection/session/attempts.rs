@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::channel::Stopped;
 use super::events::AttemptId;
+use super::inquiries::Inquiry;
 use super::membership::Membership;
 use super::session::Session;
 use super::usage::Usage;
@@ -197,6 +198,13 @@ impl<T: Transport> Session<T> {
     /// Sends a health check for a held lock.
     pub(crate) fn verify(&mut self, names: &Names, now: Instant) {
         self.change(names, now, |channel, cx, _| channel.verify(cx));
+        self.write(now);
+    }
+
+    /// Sends the question of a semaphore, as soon as there is room for it.
+    pub(crate) fn inquire(&mut self, inquiry: Inquiry, now: Instant) {
+        let Ok(stream) = &mut self.stream else { return };
+        self.inquiries.get_or_insert_default().add(inquiry, stream, now);
         self.write(now);
     }
 

@@ -29,7 +29,6 @@ mod reading;
 mod request;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod session;
-mod side_requests;
 mod sweeps;
 mod timers;
 mod usage;

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use super::events::Eviction;
 use super::inquiries::Inquiries;
 use super::leftovers::Leftovers;
 use super::session::Session;
-use crate::base::error::{Error, Status};
+use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{Mutant, Names, eviction};
+use crate::protocol::{Mutant, Names, ReplyTo, eviction};
 use crate::redis::resp::{Answer, Frame, Owner, Purpose, RefusedLeave};
 use crate::redis::server::{ConnectionError, RespStream};
 use crate::redis::transport::Transport;
@@ -182,6 +183,28 @@ impl<T: Transport> Session<T> {
             self.change(&names, now, |state, cx, _| {
                 state.received((channel, payload), number, cx);
             });
+        }
+    }
+
+    fn inquiry_answered(&mut self, owner: &Owner, answer: Result<Answer>) {
+        if let Some(inquiries) = &mut self.inquiries {
+            inquiries.answered(owner, answer);
+        }
+    }
+
+    /// Tells the holders of a lock that somebody asks for their eviction, on this presence channel.
+    fn asked_to_evict(&self, names: &Names, channel: &[u8]) {
+        let Some(state) = self.channels.get(names) else { return };
+        let presence = state.on_lock_channel().map(|member| member.presence_channel().to_string());
+        let Some(presence) = presence.filter(|presence| presence.as_bytes() == channel) else {
+            return;
+        };
+        let holds: Vec<_> =
+            state.holders().map(|request| (request.observer.clone(), request.attempt())).collect();
+        if let (Some((first, _)), ReplyTo::Token(connection)) =
+            (holds.first().cloned(), names.reply_to(&presence))
+        {
+            first.asked_to_evict(Eviction { connection, holds });
         }
     }
 

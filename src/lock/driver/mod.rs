@@ -21,13 +21,11 @@ mod lock_core;
 mod lockable;
 mod operation;
 mod outage;
-mod periods;
 mod process_holds;
 mod random;
 mod single;
 mod tally;
 mod wait_reason;
-mod writers;
 
 pub(crate) use awaited::start_async;
 pub use callbacks::{AcquiredCallback, LostCallback};

@@ -1,21 +1,26 @@
-//! One lock as a lock object: each function begins a job of its machine, and drives it or leaves it to the keep-alive thread.
+//! One lock as a lock object. Most functions begin a job of its machine, and drive it or leave it to the keep-alive thread.
 
-use std::sync::Arc;
-use std::time::Instant;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
-use super::actions::{Caller, Progress, drive, finish};
+use super::actions::{Caller, Progress, drive, finish, perform};
 use super::callbacks::{AcquiredCallback, Retired};
 use super::handle::Handle;
 use super::lock_core::{LockCore, Watcher};
 use super::lockable::Lockable;
 use super::operation::{Awaited, Operation};
 use super::random::{arrival, random};
-use crate::base::error::Result;
+use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
+use crate::base::oneshot::{Oneshot, Sender};
 use crate::base::options::Wait;
+use crate::connection::Connection;
+use crate::connection::session::{
+    AttemptId, Inquirer, Inquiry, Orphan, Question, Response, WriterSign,
+};
 use crate::lock::state::{HoldId, Job, Release, cancelled_error};
-use crate::protocol::Mode;
-use crate::protocol::hold::Certainty;
+use crate::protocol::hold::{Certainty, Storage};
+use crate::protocol::{Mode, StoredEntry};
 use crate::runtime::uptime;
 
 impl LockCore {
@@ -154,5 +159,129 @@ impl Lockable for LockCore {
         let retired = self.handle.begin_close();
         self.tell(&mut inner, |machine, _| machine.close());
         retired
+    }
+}
+
+/// What a hold has on the server beside its subscription: its period, and its reservation.
+impl LockCore {
+    /// Begins a period of this length, unless the hold has one. Returns the server's answer, or `None` if that has not come yet.
+    /// With `defers_release`, the member stays on the lock channel until the period ends.
+    pub(crate) fn begin_period(&self, span: Duration, defers_release: bool) -> Option<Storage> {
+        let mut inner = self.inner();
+        let call =
+            self.change(&mut inner, |machine, now| machine.begin_period(span, defers_release, now));
+        let storage = inner.machine.period_storage();
+        drop(inner);
+        call.into_iter().for_each(|call| _ = perform(self, call, Caller::Polling));
+        storage
+    }
+
+    /// See [`Lockable::give_period_back`].
+    pub(super) fn remove_period(&self, only: Option<HoldId>) -> bool {
+        let removal =
+            self.change(&mut self.inner(), |machine, now| machine.give_period_back(only, now));
+        let Some(call) = removal else { return false };
+        call.into_iter().for_each(|call| _ = perform(self, call, Caller::Polling));
+        true
+    }
+
+    /// Whether the current acquire or hold has a connection that is open.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.connection().is_some_and(|connection| connection.is_open())
+    }
+
+    pub(super) fn remove_orphan(&self, attempt: AttemptId, orphan: Orphan) {
+        let own = self.own.clone();
+        self.pool.orphans().add(self.names.clone(), orphan, move |orphan, outcome| {
+            let Some(core) = own.upgrade() else { return };
+            let mut inner = core.inner();
+            if let (Orphan::Period { .. }, Err(error)) = (orphan, outcome) {
+                inner.unremoved = Some(Box::new(error));
+            }
+            core.tell(&mut inner, |machine, now| machine.removed(attempt, orphan, now));
+        });
+    }
+
+    /// Waits until the lock's old reservations and unused periods are removed. It polls, so that ordinary releases need not wake
+    /// anybody.
+    pub(super) fn await_removals(&self, until: Instant, caller: Caller) -> Progress {
+        while self.inner().machine.is_removing() {
+            if until < Instant::now() {
+                let text = "the server has not confirmed the removal in time";
+                return Progress::Ended(Err(Error::new(Status::Timeout, text)));
+            }
+            if caller != Caller::Waiting {
+                // Poll seldom: the keep-alive thread may have thousands of these operations.
+                return Progress::Pending(Some(Instant::now() + Duration::from_millis(50)));
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        Progress::Ended(self.inner().unremoved.take().map_or(Ok(()), |error| Err(*error)))
+    }
+
+    pub(crate) fn reservation(&self) -> Option<StoredEntry> {
+        let (attempt, _) = self.inner().machine.held().ok()?;
+        let entry = self.connection()?.entry_of(&self.names, attempt)?;
+        let (channel, holder) = (self.names.channel().to_owned(), entry.id.to_string());
+        Some(StoredEntry { channel, mode: entry.mode, holder, is_period: false })
+    }
+
+    /// Lets the members of lost holds leave the lock channel now, without waiting for the rest of their grace.
+    pub(crate) fn end_grace(&self) {
+        self.change(&mut self.inner(), |machine, now| machine.end_grace(now.instant));
+    }
+
+    /// Lets the members of released holds leave as soon as the server has stored their periods.
+    pub(super) fn stop_lingering(&self) {
+        self.change(&mut self.inner(), |machine, now| machine.stop_lingering(now.instant));
+    }
+}
+
+/// What a reader can find out about writers.
+impl LockCore {
+    /// Whether a writer waits for the lock. Asks the server only if a writer has pinged since the server last counted no writer.
+    /// Without an answer within `timeout`, that writer may still wait, so the result is `true`.
+    pub(crate) fn writer_waits(&self, timeout: Duration) -> bool {
+        let inner = self.inner();
+        let connection = inner.machine.held().ok().and(inner.machine.connection().cloned());
+        let no_writer_at = inner.no_writer_at;
+        drop(inner);
+        let Some(connection) = connection else { return false };
+        match connection.writer_sign(&self.names) {
+            Some(WriterSign::Waits) => true,
+            Some(WriterSign::Pinged(at)) if Some(at) >= no_writer_at => {
+                let asked = Instant::now();
+                let waits = self.counts_writers(&connection, timeout).unwrap_or(true);
+                if !waits {
+                    self.inner().no_writer_at = Some(asked);
+                }
+                waits
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the server counts a writer on the lock channel or in the line. `None` without an answer.
+    fn counts_writers(&self, connection: &Connection, timeout: Duration) -> Option<bool> {
+        let channels = [self.names.mode_channel(Mode::Exclusive), self.names.line()].into();
+        let (sender, answer) = Oneshot::with_sender();
+        let inquirer: Arc<dyn Inquirer> = Arc::new(Count(Mutex::new(Some(sender))));
+        connection.inquire(Inquiry {
+            gate: self.names.clone(),
+            question: Question::Count { channels, keys: Vec::new(), is_of_crowd: false },
+            inquirer: Some(Arc::downgrade(&inquirer)),
+        });
+        answer.wait_for(timeout)
+    }
+}
+
+/// Tells a waiting thread whether any of the counted channels has a subscriber.
+struct Count(Mutex<Option<Sender<bool>>>);
+
+impl Inquirer for Count {
+    fn hear(&self, response: Response) {
+        if let (Some(sender), Response::Counts(counts)) = (lock(&self.0).take(), response) {
+            sender.send(counts.followed.contains(&true));
+        }
     }
 }
