@@ -274,8 +274,7 @@ impl<T: Transport> Session<T> {
         let left = self.change(names, now, |channel, cx, ended| {
             // Once the join is on its way, other members may count this one and wait for its pong. So the connection has to stay
             // open.
-            let may_be_counted =
-                cx.stream.is_logged_in() || cx.stream.is_connected() && cx.stream.has_sent_all();
+            let may_be_counted = cx.stream.may_have_subscribed();
             (channel.stop(attempt, stop, cx, ended), may_be_counted)
         });
         let Some((stopped, may_be_counted)) = left else {
