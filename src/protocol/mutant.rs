@@ -153,6 +153,8 @@ pub enum Mutant {
     KeepNote,
     /// Leaves the reap scan to the waiters ahead, even if the acquire ends before its own turn.
     ScanOnlyInTurn,
+    /// Puts off the reap scan with each ping that it repeats because members have gone.
+    PutOffScan,
     /// Lets each reader scan as if it were the only one.
     EveryReaderScans,
     /// Leaves the scan to any other reader, even to one that is about to give up.

@@ -145,30 +145,49 @@ fn short_requests_pass_a_dead_holder_at_any_rate() {
     }
 }
 
-/// Tells whether the holder of host 0 is reaped in time. These loads leave nobody the time for a grant, also without a fault.
-fn is_reaped_among(
-    (patience, rate, distance): (Patience, u64, Moment),
-    is_shared: bool,
-    mutant: Option<Mutant>,
-) -> bool {
+/// How the requests give up, how many come in a second, and the time of a packet to the server.
+type Flood = (Patience, u64, Moment);
+
+/// Host 0 vanishes with the lock during a flood. Returns the world, and the time by which that holder has to be passed.
+fn flooded(
+    seed: u64,
+    (patience, rate, distance): Flood,
+    patient: Option<Role>,
+    change: impl FnOnce(&mut Setup),
+) -> (World, Moment) {
+    // The manual's times are for a server nearby. A scan takes up to sixteen round trips, and this allows three of them. A patient
+    // waiter may need as many again for its turn and its grant.
+    let scans = 3 * 16 * 2 * distance;
+    let by = patient.as_ref().map_or(DEATH, |it| it.starts + scans) + PASSED_WITHIN + scans;
     let mut actors = vec![member(0, 0, 0, 2 * DEATH)];
+    actors.extend(patient);
     actors.extend(requests(patience, rate, 0, HELD, 20 * MS));
-    // The manual's times are for a server nearby. A scan takes up to sixteen round trips, and this allows three of them.
-    let by = DEATH + PASSED_WITHIN + 3 * 16 * 2 * distance;
-    let mut world = world(rate, actors, by, |setup| {
+    let mut world = world(seed, actors, by, |setup| {
         setup.planned = vec![(DEATH, Fault::Vanish, 600 * SECOND)];
         setup.latency = (distance * 9 / 10, distance);
-        setup.shares = vec![is_shared; HOSTS];
-        setup.mutant = mutant;
+        change(setup);
     });
     world.start();
+    (world, by)
+}
+
+/// Tells whether the flood alone reaps the holder in time. Its requests have no time for a grant, also without a fault.
+fn is_reaped_among(flood: Flood, is_shared: bool, mutant: Option<Mutant>) -> bool {
+    let (mut world, by) = flooded(flood.1, flood, None, |setup| {
+        (setup.shares, setup.mutant) = (vec![is_shared; HOSTS], mutant);
+    });
     world.run_until(by, |world| world.stats.kills > 0);
     assert_eq!(world.judge.violation, None);
     world.stats.kills > 0
 }
 
+/// The patient waiter is the second actor.
+fn has_patient_waiter_got_it(world: &World) -> bool {
+    world.judge.holds.contains_key(&1)
+}
+
 /// More requests arrive than round trips pass, so each reaches the front of its queue just before it gives up.
-const FLOODS: [(Patience, u64, Moment); 7] = [
+const FLOODS: [Flood; 7] = [
     (Patience::Cancel(SECOND), 150, 10 * MS),
     (Patience::Cancel(SECOND), 61, 10 * MS),
     (Patience::Timeout(SECOND), 100, 10 * MS),
@@ -185,6 +204,53 @@ fn a_flood_of_short_writers_reaps_a_dead_holder_at_any_distance() {
             assert!(is_reaped_among(flood, is_shared, None), "{flood:?}, shared: {is_shared}");
         }
     }
+}
+
+#[test]
+fn a_patient_waiter_passes_a_dead_holder_in_a_flood_at_any_distance() {
+    for flood in FLOODS {
+        // Every third seed has RESP2.
+        for (seed, is_shared) in [(1, false), (3, false), (1, true), (3, true)] {
+            let patient = Some(member(2, 0, 3 * DEATH, MS));
+            let (mut world, by) =
+                flooded(seed, flood, patient, |setup| setup.shares = vec![is_shared; HOSTS]);
+            world.run_until(by, has_patient_waiter_got_it);
+            assert_eq!(world.judge.violation, None);
+            assert!(has_patient_waiter_got_it(&world), "{flood:?}, {seed}, shared: {is_shared}");
+        }
+    }
+}
+
+/// The waiters that come and go in this flood make the patient one repeat its pings. It has to reap alone, as the only one of
+/// the holder's user.
+#[test]
+fn repeated_pings_do_not_put_off_a_scan() {
+    let time_to_reap = |seed, mutant| {
+        let (mut world, _) = flooded(seed, FLOODS[6], Some(member(1, 0, 3 * DEATH, MS)), |setup| {
+            (setup.lists.other_user, setup.is_resp2, setup.mutant) = (2, true, mutant);
+            setup.acquires_until = 60 * SECOND;
+        });
+        world.run_until(60 * SECOND, |world| world.stats.kills > 0);
+        world.now
+    };
+    let sum = |mutant| (1..=6).map(|seed| time_to_reap(seed, mutant)).sum::<Moment>();
+    assert!(sum(None) + 6 * SECOND < sum(Some(Mutant::PutOffScan)));
+}
+
+/// With RESP2 these requests are cancelled between their first subscription and its reply. Each would leave a ping unanswered if it
+/// closed its connection then.
+#[test]
+fn requests_that_are_cancelled_during_the_login_do_not_starve_a_waiter() {
+    let mut actors = vec![member(0, 0, 0, 3 * SECOND), member(1, 0, 2 * SECOND, MS)];
+    // With this time for the work, no thread comes twice, so each request has a new connection.
+    actors.extend(requests(Patience::Cancel(500 * MS), 40, 0, SECOND, 10 * SECOND));
+    let mut world = world(1, actors, 20 * SECOND, |setup| {
+        (setup.latency, setup.is_resp2) = ((90 * MS, 100 * MS), true);
+    });
+    world.start();
+    world.run_until(20 * SECOND, has_patient_waiter_got_it);
+    assert_eq!(world.judge.violation, None);
+    assert!(has_patient_waiter_got_it(&world));
 }
 
 #[test]

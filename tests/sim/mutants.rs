@@ -7,8 +7,8 @@
 //! * `NeverPassOver` needs a waiter that has stopped in the line.
 //! * `TakeOldCount` and `TakeEarlyPongs` show in one seed of some thousands.
 //!
-//! `NeverLook` needs all members with a seat to crash together, so `dead_waiters.rs` has a scene for it. `ScanOnlyInTurn` needs an
-//! overload, which `arrivals.rs` has.
+//! `NeverLook` needs all members with a seat to crash together, so `dead_waiters.rs` has a scene for it. `ScanOnlyInTurn` and
+//! `PutOffScan` need an overload, which `arrivals.rs` has.
 
 use portalock::protocol::Mutant;
 

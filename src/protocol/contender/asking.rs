@@ -61,10 +61,10 @@ impl Contender {
             waiting.late_since.get_or_insert(now);
             return self.ask_again(now);
         }
-        // The server has not delivered the ping yet, and another ping would only queue after it. Reset `late_since`, from which
-        // readers time their reap scans. Otherwise they would all scan at once when a stalled server resumes.
+        // The server has not delivered the ping yet, and another ping would only queue after it. Forget the times from which
+        // reap scans are due. Otherwise all waiters would scan at once when a stalled server resumes.
         open.at = now;
-        waiting.late_since = None;
+        (waiting.late_since, waiting.hurried_since) = (None, None);
     }
 
     /// Returns when to ping again early, if only members that have sent `left` are silent. A `left` cannot replace an answer,
@@ -80,6 +80,14 @@ impl Contender {
     pub(super) fn recheck(&mut self, now: Time) {
         if let Some(waiting) = self.waiting_mut().filter(|waiting| !waiting.is_resolved()) {
             waiting.hurries += 1;
+        }
+        self.ask_early(now);
+    }
+
+    /// Pings again without waiting for the answers that may be missing.
+    pub(super) fn ask_early(&mut self, now: Time) {
+        if let Some(waiting) = self.waiting_mut().filter(|waiting| !waiting.is_resolved()) {
+            waiting.hurried_since.get_or_insert(now);
         }
         self.ask(now);
     }

@@ -114,7 +114,7 @@ impl Contender {
             Probe::Resolved { .. } => members < known as u64 + 1,
         });
         if misses_somebody {
-            self.ask(now);
+            self.ask_early(now);
         } else {
             self.complete_list();
         }

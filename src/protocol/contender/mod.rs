@@ -132,7 +132,7 @@ impl Contender {
         }
         match self.finds_a_line(writers, line) {
             true => self.go_to_line(heard_ping),
-            false if is_alone && !self.line.is_visiting() && !self.is_abandoned => self.grant(now),
+            false if is_alone && !self.only_reaps() => self.grant(now),
             false => self.wait(now),
         }
     }
@@ -271,11 +271,8 @@ impl Contender {
         if !self.has_heard_all(now) {
             return;
         }
-        if self.is_abandoned {
-            return self.leave(now);
-        }
-        if self.line.is_visiting() {
-            return self.go_to_line(true);
+        if self.only_reaps() {
+            return if self.is_abandoned { self.leave(now) } else { self.go_to_line(true) };
         }
         let blocked = self.blocked();
         if blocked == Blocked::No {
@@ -286,6 +283,11 @@ impl Contender {
         if blocked == Blocked::ByForeign {
             self.back_off(Comeback::Later(None));
         }
+    }
+
+    /// Tells whether the contender is on the lock channel only to find silent members. It is then never granted the lock.
+    fn only_reaps(&self) -> bool {
+        self.is_abandoned || self.line.is_visiting()
     }
 
     fn tell_place(&mut self, ahead: usize) {

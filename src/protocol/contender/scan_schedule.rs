@@ -27,7 +27,14 @@ const PROMPT_LISTS: u32 = 16;
 impl Contender {
     /// Returns the time at which the waiter begins a reap scan, unless the missing answers come.
     pub(super) fn scan_begins_at(&self, waiting: &Waiting, open: &Open) -> Time {
-        let mut ready_at = open.at.saturating_add(self.patience(0));
+        // While members come and go, each ping may be repeated before its time is over. That must not put off the scan for ever.
+        let latest = match waiting.hurried_since {
+            Some(since) if !self.is_mutant(Mutant::PutOffScan) => {
+                since.saturating_add(self.timing.unavailable)
+            }
+            _ => Time::MAX,
+        };
+        let mut ready_at = open.at.min(latest).saturating_add(self.patience(0));
         if self.is_later_reader(waiting) {
             ready_at = self.turn_among_readers(waiting, waiting.late_since.unwrap_or(ready_at));
         }

@@ -81,6 +81,8 @@ pub(super) struct Waiting {
     /// How often the waiter has pinged again early since all members last answered, because only
     /// members that had left were silent.
     pub(super) hurries: u32,
+    /// When an unanswered ping was first repeated before its time was over, because members had gone.
+    pub(super) hurried_since: Option<Time>,
     /// Whether a foreign member has pinged since the latest ping. Then the answers to that ping must not promote the contender.
     pub(super) needs_new_ping: bool,
     pub(super) counted_at: Time,
@@ -101,6 +103,7 @@ impl Waiting {
         self.has_met_all = true;
         (self.late_since, self.scan_heard_at) = (None, None);
         (self.reap_scan, self.repeats, self.hurries) = (None, 0, 0);
+        self.hurried_since = None;
         (self.counted_at, self.queue_changed_at) = (now, now);
     }
 
