@@ -3,7 +3,7 @@
 //! A [`session`] is the state of one connection, without I/O. A [`Connection`], in [`driver`], adds the socket and the mutex. The
 //! keep-alive thread of `runtime` serves it, or a thread that waits in an acquire on it.
 //!
-//! Start with `Connection::serve` in `driver/caller.rs` and `Connection::poll` in `driver/polling.rs`.
+//! Start with `Connection::serve` in `driver/caller.rs` and `Connection::poll` in `driver/mod.rs`.
 
 mod churn;
 mod connector;
@@ -22,7 +22,6 @@ mod witness;
 
 pub(crate) use connector::Via;
 pub(crate) use credentials::LoginRetry;
-pub(crate) use driver::Connection;
 pub(crate) use driver::caller::{ReplyReader, Service, Waiter};
-pub(crate) use driver::suspension::SUSPENDED_AFTER;
+pub(crate) use driver::{Connection, SUSPENDED_AFTER};
 pub(crate) use pool::Pool;

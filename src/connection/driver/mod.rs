@@ -1,14 +1,11 @@
 //! A [`Session`] with its sockets and its mutex, and with a thread that serves it.
 //!
-//! Either the keep-alive thread serves the connection ([`polling`]), or a thread that waits in an acquire on it does
+//! Either the keep-alive thread serves the connection, or a thread that waits in an acquire on it does
 //! ([`caller`]). The second way saves a thread switch between the grant and the return of the acquire. The calls of the locks are
 //! in [`attempts`].
 
 mod attempts;
 pub(super) mod caller;
-mod polling;
-mod reuse;
-pub(super) mod suspension;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -16,19 +13,20 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use super::network_path::NetworkPath;
-use crate::base::error::{Error, Result};
+use super::network_path::{NetworkPath, Staleness};
+use super::pooled_blocking::PooledBlockingConnection;
+use super::session::{AttemptId, Ended, Session, SharedListCache};
+use crate::base::descriptors;
+use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::base::mutex::lock;
+use crate::base::mutex::{lock, lock_within};
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
-use crate::connection::pooled_blocking::PooledBlockingConnection;
-use crate::connection::session::{AttemptId, Ended, Session, SharedListCache};
 use crate::protocol::SharedConnectionId;
-use crate::redis::server::{Server, dial};
-use crate::redis::transport::{Address, Sockets, Stream};
+use crate::redis::server::{IdleBlockingConnection, Server, dial};
+use crate::redis::transport::{Address, Sockets, Stream, await_any};
 use crate::routing::SharedRouter;
-use crate::runtime::{AtomicUptime, KeepAlive, Timer, Wakeups, uptime};
+use crate::runtime::{AtomicUptime, KeepAlive, Task, Timer, Wakeups, uptime};
 
 /// A connection to the server, with all locks on it.
 pub(crate) struct Connection {
@@ -385,5 +383,286 @@ impl Connection {
             0 => {}
             checks => self.counters.checked(checks),
         }
+    }
+}
+
+/// The shortest and the longest wait for the first reply on a reused connection, before it is checked for staleness. Within these
+/// limits, the wait grows with the time that the login took.
+const SHORTEST_WAIT: Duration = Duration::from_millis(200);
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
+/// An attempt that gives up makes other idle connections suspect only if it has waited this much longer than a login takes.
+const SUSPICIOUS: Duration = Duration::from_millis(20);
+
+/// A connection without locks has no health checks, so the next lock has to find out whether it still works.
+impl Connection {
+    /// Prepares the connection for the next lock. Returns the uptime if the lock reuses an idle connection, and `None` if the
+    /// connection is new or in use. Fails if it was idle for so long that it has probably been dropped.
+    fn begin_reuse(&self, core: &mut Core) -> Result<Option<Duration>> {
+        let (session, now) = (&mut core.session, uptime());
+        if !session.is_logged_in() {
+            return Ok(None);
+        }
+        // A process that was frozen has neither read the answers to its last release, nor run the timer for `idle_timeout`.
+        if session.owed_since().is_some() && self.confirmed.get() + SHORTEST_WAIT < now {
+            session.catch_up(Duration::MAX, Instant::now);
+        }
+        let is_unused = session.has_no_locks() || !session.is_shared();
+        let (Some(used), true) = (session.confirmed_at(), is_unused) else { return Ok(None) };
+        let has_expired = !self.idle_timeout.is_zero() && used + self.idle_timeout <= now;
+        if has_expired || lock(self.peer.path()).has_forgotten(used) {
+            let text = format!("the connection to {} was unused for too long", core.server);
+            return Err(Error::new(Status::Disconnected, text));
+        }
+        Ok(Some(now))
+    }
+
+    /// Hands an unused connection over to an observer. Waits for the replies to the last release about as long as the login took,
+    /// because a new connection would cost that much too, but not beyond `until`.
+    pub(super) fn hand_over(&self, until: Instant) -> Option<PooledBlockingConnection> {
+        let login_time = self.lock().login_time.filter(|_| self.takes_locks())?;
+        self.begin_reuse(&mut self.lock()).ok()?;
+        let until = until.min(Instant::now() + login_time + SUSPICIOUS);
+        loop {
+            self.catch_up(Duration::MAX);
+            let mut core = self.lock();
+            if let Some(stream) = core.session.take_stream() {
+                self.update(&mut core);
+                let blocking =
+                    IdleBlockingConnection::of(self.address.clone(), stream, self.sockets.clone());
+                let (login, since) = (core.login, uptime());
+                return Some(PooledBlockingConnection { blocking, login, since, took: login_time });
+            }
+            let left = until.saturating_duration_since(Instant::now());
+            if core.session.is_quiet() || left.is_zero() {
+                return None;
+            }
+            drop(core);
+            // Wait only briefly: the keep-alive thread may read the replies first, and then nothing would end this wait.
+            await_any(&self.sockets, [false; 2], None, Some(left.min(Duration::from_millis(1))));
+        }
+    }
+
+    /// Called when an attempt gives up. If its reused connection is still silent, the other connections that were idle then are
+    /// not used again. Otherwise each short attempt could fail on another dropped connection.
+    fn suspect_path(&self, core: &Core) {
+        let (Some(doubt), Some(login)) = (&core.doubt, core.login_time) else { return };
+        let now = uptime();
+        if doubt.asked + (login + SUSPICIOUS).min(SHORTEST_WAIT) <= now {
+            lock(self.peer.path()).suspect(doubt.asked, now);
+        }
+    }
+
+    /// Ends a reused connection that has proved stale, so that its acquires go on with another one. `now` has to be from before
+    /// the latest read: if this thread was suspended since, unread replies would count as silence.
+    fn resolve_doubt(&self, core: &mut Core, now: Instant) {
+        if core.session.why_ended().is_some_and(|error| error.status() == Status::Unresponsive) {
+            self.suspect_path(core);
+        }
+        core.drop_answered_doubt();
+        let Some(doubt) = core.doubt.as_mut().filter(|doubt| doubt.next_look <= now) else {
+            return;
+        };
+        doubt.next_look = now + (now - doubt.silent_since) / 8;
+        let read_at = uptime().saturating_sub(now.elapsed());
+        let staleness = lock(self.peer.path()).judge(doubt.asked, read_at);
+        match staleness {
+            Staleness::Stale => {
+                let text =
+                    format!("the network has dropped an unused connection to {}", core.server);
+                core.session
+                    .abort(LossReason::Disconnected, &Error::new(Status::Disconnected, text));
+            }
+            Staleness::NeedsTrial => self.peer.clone().open_trial(),
+            Staleness::Unknown => {}
+        }
+    }
+}
+
+impl Core {
+    /// Begins to time the first reply on a connection that a lock has reused at the uptime `asked`.
+    fn begin_doubt(&mut self, asked: Duration, now: Instant) {
+        self.drop_answered_doubt();
+        if let (Some(silent_since), Some(login)) = (self.session.silent_since(), self.login_time) {
+            let next_look = now + (SHORTEST_WAIT + login * 2).min(LONGEST_WAIT);
+            self.doubt.get_or_insert(Doubt { asked, silent_since, next_look });
+        }
+    }
+
+    fn drop_answered_doubt(&mut self) {
+        self.doubt.take_if(|doubt| self.session.silent_since() != Some(doubt.silent_since));
+    }
+
+    /// When [`Connection::resolve_doubt`] has to be called next.
+    fn next_look(&self) -> Option<Instant> {
+        self.doubt.as_ref().map(|doubt| doubt.next_look)
+    }
+}
+
+/// The keep-alive thread serves a connection: which sockets and timers it waits for, and what it does then.
+impl Connection {
+    /// Makes a new connection known to the keep-alive thread.
+    fn register(self: &Arc<Self>) -> Result<()> {
+        // SAFETY: the connection keeps its sockets until `deregister` has removed them.
+        unsafe { self.keep_alive.add_sockets(self.key, &self.sockets) }.map_err(|e| no_poll(&e))?;
+        let registered = self.keep_alive.register(self.key, self.clone());
+        registered.inspect_err(|error| self.abort(LossReason::Internal, error))
+    }
+
+    /// Tells the keep-alive thread which sockets and timers to wait for. A connection without locks is not polled, unless
+    /// somebody waits for a reply on it. The next lock finds out whether such a connection is still open.
+    fn update(&self, core: &mut Core) {
+        self.update_by(core, Timer::bring_forward);
+    }
+
+    fn update_by(&self, core: &mut Core, set_timer: fn(&mut Timer, Option<Instant>)) {
+        if let Some(at) = core.session.confirmed_at() {
+            self.confirmed.advance(at);
+        }
+        self.count(core);
+        if !core.session.has_no_locks() {
+            core.idle_since = None;
+        }
+        let idle = core.session.is_idle();
+        if idle && core.retired {
+            core.session.close();
+        }
+        if !core.session.is_open() {
+            return self.deregister(core);
+        }
+        let ServedBy::KeepAlive(polled) = core.served_by else {
+            // The calling thread calls this function again when it stops serving.
+            return core.watch_caller();
+        };
+        let polls = !idle && core.polling_pause == PollingPause::No;
+        let wanted = polls.then_some(core.session.wants_write());
+        let armed = match wanted {
+            Some(write) if polled != wanted => self.keep_alive.arm(self.key, &self.sockets, write),
+            _ => Ok(()),
+        };
+        if let Err(error) = armed {
+            core.session.abort(LossReason::Internal, &no_poll(&error));
+            return self.deregister(core);
+        }
+        if !idle {
+            core.served_by = ServedBy::KeepAlive(wanted);
+        }
+        let reads_at = match core.polling_pause {
+            PollingPause::No => None,
+            PollingPause::For(span) => core.session.owed_since().map(|since| since + span),
+        };
+        let next = reads_at.or_else(|| core.session.next_timer());
+        let closes_at = if idle { self.idle_until(core) } else { None };
+        let due = [next, closes_at, core.next_look()].into_iter().flatten().min();
+        set_timer(&mut core.timer, due);
+    }
+
+    /// When an idle connection has to close because of `idle_timeout`.
+    fn idle_until(&self, core: &mut Core) -> Option<Instant> {
+        let since = *core.idle_since.get_or_insert_with(Instant::now);
+        (!self.idle_timeout.is_zero()).then(|| since + self.idle_timeout)
+    }
+
+    /// Pauses polling for `span` around a lock's leave, so that the server's replies do not wake the keep-alive thread.
+    fn pause_polling(&self, core: &mut Core, span: Duration) {
+        if let ServedBy::KeepAlive(Some(_)) = core.served_by
+            && self.keep_alive.disarm(self.key, &self.sockets).is_ok()
+        {
+            core.served_by = ServedBy::KeepAlive(None);
+        }
+        if core.served_by == ServedBy::KeepAlive(None) {
+            core.polling_pause = PollingPause::For(span);
+        }
+    }
+
+    fn deregister(&self, core: &mut Core) {
+        self.takes_locks.store(false, Ordering::Release);
+        if std::mem::replace(&mut core.served_by, ServedBy::Nobody) != ServedBy::Nobody {
+            self.keep_alive.remove_sockets(&self.sockets);
+            if core.login_time.is_none()
+                && core.learned == core.server.access.learned()
+                && let Some(error) = core.session.why_ended()
+                && let Some(router) = &core.server.access.router
+            {
+                router.login_failed(&self.address, error);
+            }
+        }
+        match core.session.next_timer() {
+            Some(end_of_grace) => core.timer.set(Some(end_of_grace)),
+            None => core.timer.end(),
+        }
+    }
+}
+
+impl Task for Connection {
+    fn poll(&self) {
+        let Some(mut core) = self.lock_or_put_off() else { return };
+        core.polling_pause = PollingPause::No;
+        if let ServedBy::Caller(_) = core.served_by {
+            let take_over_at = core.take_over_at;
+            if take_over_at.is_none_or(|at| Instant::now() < at) {
+                // The calling thread runs the session's timers itself. Wake up only to take over from it.
+                return core.timer.set(take_over_at);
+            }
+            core.served_by = ServedBy::KeepAlive(None);
+        }
+        let now = core.now();
+        core.session.process(now, Instant::now);
+        self.resolve_doubt(&mut core, now);
+        if core.session.is_idle() && self.idle_until(&mut core).is_some_and(|end| end <= now) {
+            core.session.close();
+        }
+        self.update_by(&mut core, Timer::set);
+    }
+
+    fn abandon(&self, why: &str) {
+        let mut core = self.lock();
+        core.session.abort(LossReason::Internal, &Error::new(Status::Internal, why));
+        self.update(&mut core);
+    }
+}
+
+fn no_poll(error: &std::io::Error) -> Error {
+    descriptors::failure(error, Status::Internal, "the connection cannot be polled")
+}
+
+/// How long the keep-alive thread waits for the mutex, and after how long it tries again.
+pub(crate) const SUSPENDED_AFTER: Duration = Duration::from_millis(20);
+
+/// A signal handler or a debugger can suspend a caller while it owns the mutex of a connection. The keep-alive thread serves all
+/// clients of the process, so it must not wait for that caller. After 20 ms it serves the other connections, and the acquires of
+/// this client wait. A caller that is suspended with another mutex (of the timers, a lock object or the allocator) can still stop it.
+impl Connection {
+    /// Whether a call would have to wait for a suspended caller.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.lock_unless_blocked().is_none()
+    }
+
+    /// Locks the mutex for the keep-alive thread, or has that thread come back later.
+    fn lock_or_put_off(&self) -> Option<Guard<'_>> {
+        let Some(core) = self.lock_unless_blocked() else {
+            self.is_put_off.store(true, Ordering::Relaxed);
+            self.keep_alive.put_off(self.key, &self.sockets, SUSPENDED_AFTER);
+            return None;
+        };
+        let mut core = Guard::new(core);
+        if self.is_put_off.swap(false, Ordering::Relaxed) {
+            // While it could not get the mutex, the keep-alive thread stopped watching the timer and the sockets. Record that, so
+            // that the next update sets them again.
+            core.timer.set(None);
+            if let ServedBy::KeepAlive(polled) = &mut core.served_by {
+                *polled = None;
+            }
+        }
+        Some(core)
+    }
+
+    /// Locks the mutex, or returns `None` if its owner seems suspended. Only the first call during a suspension waits, because a
+    /// thousand acquires may ask in a row.
+    fn lock_unless_blocked(&self) -> Option<MutexGuard<'_, Core>> {
+        let was_blocked = self.was_blocked.load(Ordering::Relaxed);
+        let core =
+            lock_within(&self.core, if was_blocked { Duration::ZERO } else { SUSPENDED_AFTER });
+        self.was_blocked.store(core.is_none(), Ordering::Relaxed);
+        core
     }
 }

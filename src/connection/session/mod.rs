@@ -7,7 +7,7 @@
 //! This folder may use `protocol`, and all of `redis` but `memory`. It starts no thread, locks no mutex and reads
 //! no clock. What it needs of its lock objects it asks their [`RequestObserver`].
 //!
-//! Start with `Session::process` in [`reading`]: it writes, reads, and runs the [`timers`]. The calls of the locks are
+//! Start with `Session::process` in [`session`]: it writes, reads, and runs the timers. The calls of the locks are
 //! in [`attempts`].
 
 mod attempts;
@@ -17,20 +17,16 @@ mod channels;
 mod context;
 mod events;
 mod fault;
-mod fetching;
 mod grace;
-mod health;
 mod inquiries;
 mod leftovers;
 mod list_cache;
 mod master_check;
 mod membership;
-mod reading;
 mod request;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod session;
 mod sweeps;
-mod timers;
 mod usage;
 mod writer_signs;
 

@@ -7,23 +7,28 @@ use std::time::{Duration, Instant};
 use super::channel::ChannelState;
 use super::channels::Channels;
 use super::context::Context;
+use super::events::Eviction;
 use super::grace::InGrace;
 use super::inquiries::Inquiries;
 use super::leftovers::Leftovers;
-use super::list_cache::SharedListCache;
+use super::list_cache::{Demand, FetchedOn, SharedListCache};
 use super::request::Ended;
 use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{HealthChecks, HoldTimeouts, Names, SharedConnectionId, Stake, Time};
+use crate::protocol::client_list::ClientList;
+use crate::protocol::{
+    Due, HealthChecks, HoldTimeouts, Mutant, Names, ReplyTo, SharedConnectionId, Stake, Time,
+    eviction, wire,
+};
 use crate::redis::reservations::Quorum;
-use crate::redis::resp::{Commands, Login};
-use crate::redis::server::{ConnectionError, RespStream, Server};
+use crate::redis::resp::{Answer, Commands, Frame, Login, Owner, Purpose, RefusedLeave};
+use crate::redis::server::{ConnectionError, Lane, Priority, RespStream, Server};
 use crate::redis::transport::Transport;
 
 /// How far a session is with fetching a full list.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fetching {
+enum Fetching {
     No,
     /// The list is asked for after the login, because the command depends on the kind of server.
     AfterLogin,
@@ -32,13 +37,13 @@ pub(super) enum Fetching {
 
 pub(crate) struct Session<T> {
     pub(super) server: Arc<Server>,
-    pub(super) answer_timeout: Duration,
+    answer_timeout: Duration,
     /// How long connecting may take.
-    pub(super) connect_limit: Duration,
+    connect_limit: Duration,
     /// The connection, or the reason why it has ended. It is never opened again.
     pub(super) stream: Result<RespStream<T>>,
     /// The ended connection, while its sockets stay open for a holder's grace.
-    pub(super) in_grace: Option<Box<InGrace<T>>>,
+    in_grace: Option<Box<InGrace<T>>>,
     pub(super) checks: HealthChecks,
     pub(super) usage: Usage,
     /// Whether the server may owe the answer to the removal of a reservation.
@@ -47,17 +52,17 @@ pub(crate) struct Session<T> {
     /// survived must not turn its release into a loss.
     pub(super) release_waits_until: Option<Instant>,
     /// Whether this is a shared connection with a channel of its own for health checks.
-    pub(super) has_own_channel: bool,
+    has_own_channel: bool,
     /// The lock whose channel carried the latest health check.
-    pub(super) checked: Option<Arc<Names>>,
+    checked: Option<Arc<Names>>,
     pub(super) channels: Channels,
     pub(super) leftovers: Leftovers,
     /// Whether new attempts use another connection, because the server has refused a leave on this one.
     pub(super) is_superseded: bool,
     /// The number of messages so far. Pongs of foreign members have no id, and this number tells them apart.
-    pub(super) messages: u32,
+    messages: u32,
     /// When reading stopped with data still in the socket. This acts as a timer that is already due, so that reading goes on.
-    pub(super) unread: Option<Instant>,
+    unread: Option<Instant>,
     /// Whether commands stay in the buffer, so that one write can carry those of several calls.
     is_corked: bool,
     /// `None` until a semaphore uses the connection.
@@ -65,7 +70,7 @@ pub(crate) struct Session<T> {
     /// The shortest session timeout to which any hold on this connection was shortened.
     pub(super) shortened: Duration,
     pub(super) list_cache: Arc<dyn SharedListCache>,
-    pub(super) fetching: Fetching,
+    fetching: Fetching,
 }
 
 impl<T: Transport> Session<T> {
@@ -401,7 +406,7 @@ impl<T: Transport> Session<T> {
         }
     }
 
-    pub(super) fn fail(&mut self, error: &ConnectionError) {
+    fn fail(&mut self, error: &ConnectionError) {
         let reason = match error {
             ConnectionError::Garbage(_)
             | ConnectionError::GarbledEcho
@@ -410,5 +415,475 @@ impl<T: Transport> Session<T> {
             ConnectionError::Demoted(_) => LossReason::Demoted,
         };
         self.abort(reason, &error.describe(&self.server, self.is_logged_in()));
+    }
+}
+
+/// How many frames are read at once. More would let a flooded channel delay the other connections.
+const FRAMES_AT_ONCE: usize = 512;
+/// How many bytes are read at once, at most, even if they are fewer frames than `FRAMES_AT_ONCE`.
+const BYTES_AT_ONCE: u64 = 128 * 1024;
+/// How many rounds of `FRAMES_AT_ONCE` a caller reads at most, before it acts on the state of its lock.
+const MOST_READS: usize = 64;
+
+/// Reads what the server has sent, and passes each frame to the lock that it concerns.
+impl<T: Transport> Session<T> {
+    /// Writes, reads, and then runs the timers. `clock` returns the current time, because reading can take long, and
+    /// the process can be suspended. Returns `true` if everything was read and the connection is open.
+    pub(crate) fn process(&mut self, now: Instant, clock: impl Fn() -> Instant) -> bool {
+        self.write(now);
+        let all = self.read(now, &clock);
+        self.fire_timers(now, all);
+        self.write(now);
+        all
+    }
+
+    /// Reads everything that has arrived, including the end of the connection. Returns `true` if the server has
+    /// answered a command that is younger than `limit`.
+    pub(crate) fn catch_up(&mut self, limit: Duration, clock: impl Fn() -> Instant) -> bool {
+        self.catch_up_now(limit, clock).0
+    }
+
+    /// Like [`catch_up`](Self::catch_up), but also returns the time at which reading ended.
+    pub(super) fn catch_up_now(
+        &mut self,
+        limit: Duration,
+        clock: impl Fn() -> Instant,
+    ) -> (bool, Instant) {
+        let mut all = self.process(clock(), &clock);
+        for _ in 1..MOST_READS {
+            if all || !self.is_open() {
+                break;
+            }
+            all = self.process(clock(), &clock);
+        }
+        let now = clock();
+        let is_fresh = |stream: &RespStream<T>| stream.is_confirmed_within(limit, now);
+        (all && self.stream.as_ref().is_ok_and(is_fresh), now)
+    }
+
+    /// Reads what has arrived, and reports grants if that was everything. Returns `true` if it was.
+    pub(super) fn read(&mut self, now: Instant, clock: impl Fn() -> Instant) -> bool {
+        // Read everything before reporting a grant. If the end of the connection follows the grant, the lock is not held.
+        let all = self.read_some(now);
+        self.continue_fetch(now);
+        self.unread = (!all && self.is_open()).then_some(now);
+        if all {
+            // Send queued commands only once the socket is empty. Otherwise their replies could keep it from ever being empty,
+            // and grants and timers wait for that.
+            self.stream.iter_mut().for_each(|stream| stream.fill_window(now));
+        }
+        let now = clock();
+        self.end_if_reapable(now);
+        let may_grant = all && !self.stream.as_ref().is_ok_and(RespStream::delays_grants);
+        if may_grant && self.channels.has_grants() {
+            while let Some(names) = self.channels.next_granted() {
+                self.change(&names, now, |channel, cx, _| channel.report_grants(cx));
+                self.end_if_reapable(now);
+            }
+        }
+        all
+    }
+
+    /// Reports grants that a call has caused, such as a release that passes the lock on. They too need an empty socket, so this
+    /// reads.
+    pub(super) fn report_grants(&mut self, now: Instant, clock: impl Fn() -> Instant) {
+        if self.channels.has_grants() {
+            self.read(now, clock);
+        }
+    }
+
+    fn read_some(&mut self, now: Instant) -> bool {
+        let until = self.stream.as_ref().map_or(0, RespStream::parsed_bytes) + BYTES_AT_ONCE;
+        for _ in 0..FRAMES_AT_ONCE {
+            let Ok(stream) = &mut self.stream else {
+                return false;
+            };
+            if stream.parsed_bytes() > until {
+                break;
+            }
+            match stream.next_frame(now) {
+                Ok(Some(frame)) => self.take(frame, now),
+                Ok(None) => return true,
+                Err(error) => {
+                    self.fail(&error);
+                    return false;
+                }
+            }
+        }
+        false
+    }
+
+    fn take(&mut self, frame: Frame, now: Instant) {
+        if let Some(inquiries) = &self.inquiries
+            && !matches!(frame, Frame::Message { .. })
+        {
+            inquiries.note_progress();
+        }
+        match frame {
+            Frame::Answer(answer) => self.answered(answer, now),
+            Frame::Counted(answers) => {
+                for (owner, answer) in answers {
+                    self.pass_on(&owner, answer, now);
+                }
+            }
+            Frame::NotCounted(owners, why) => {
+                for owner in owners {
+                    self.refused(&owner, Purpose::Count, why.clone(), now);
+                }
+            }
+            Frame::Message { channel, payload } => self.received(&channel, &payload, now),
+            Frame::Unsubscribed { channel } => self.unsubscribed(&channel, now),
+            Frame::Refused { owner, why, .. }
+            | Frame::SlotRefused { owner: Some(owner), why, .. }
+                if Inquiries::owns(&owner) =>
+            {
+                self.inquiry_answered(&owner, Err(why));
+            }
+            Frame::LeaveRefused(leave) => self.leave_refused(*leave, now),
+            Frame::Refused { owner, purpose, why } => self.refused(&owner, purpose, why, now),
+            Frame::SlotRefused { owner: Some(Owner { names, serial }), why, .. } => {
+                self.revoke(&names, Some(serial), (LossReason::Demoted, &why), now);
+            }
+            Frame::SlotRefused { owner: None, why, slot_alone } => {
+                self.check_refused(&why, slot_alone, now);
+            }
+        }
+    }
+
+    fn answered(&mut self, answer: Answer, now: Instant) {
+        let owner = self.stream.as_ref().ok().and_then(|stream| stream.answered_to().cloned());
+        if let Some(owner) = owner {
+            self.pass_on(&owner, answer, now);
+        } else if let Answer::Clients(reply) = answer {
+            self.fetched(reply, now);
+        }
+    }
+
+    fn pass_on(&mut self, owner: &Owner, answer: Answer, now: Instant) {
+        if Inquiries::owns(owner) {
+            return self.inquiry_answered(owner, Ok(answer));
+        }
+        if Leftovers::owns(owner) {
+            for serial in self.leftovers.left(&owner.names, now) {
+                self.pass_on(&Owner { serial, ..owner.clone() }, Answer::Left, now);
+            }
+            return;
+        }
+        self.change(&owner.names, now, |channel, cx, ended| {
+            channel.answered(owner.serial, answer, cx, ended);
+        });
+    }
+
+    fn received(&mut self, channel: &[u8], payload: &[u8], now: Instant) {
+        self.messages = self.messages.wrapping_add(1);
+        let number = self.messages;
+        if self.read_check(payload, now)
+            || self.inquiries.as_ref().is_some_and(|all| all.received(channel, payload))
+        {
+            return;
+        }
+        if let Some(names) = self.channels.lock_of(channel) {
+            if payload == eviction::REQUEST.as_bytes() {
+                return self.asked_to_evict(&names, channel);
+            }
+            self.change(&names, now, |state, cx, _| {
+                state.received((channel, payload), number, cx);
+            });
+        }
+    }
+
+    fn inquiry_answered(&mut self, owner: &Owner, answer: Result<Answer>) {
+        if let Some(inquiries) = &mut self.inquiries {
+            inquiries.answered(owner, answer);
+        }
+    }
+
+    /// Tells the holders of a lock that somebody asks for their eviction, on this presence channel.
+    fn asked_to_evict(&self, names: &Names, channel: &[u8]) {
+        let Some(state) = self.channels.get(names) else { return };
+        let presence = state.on_lock_channel().map(|member| member.presence_channel().to_string());
+        let Some(presence) = presence.filter(|presence| presence.as_bytes() == channel) else {
+            return;
+        };
+        let holds: Vec<_> =
+            state.holders().map(|request| (request.observer.clone(), request.attempt())).collect();
+        if let (Some((first, _)), ReplyTo::Token(connection)) =
+            (holds.first().cloned(), names.reply_to(&presence))
+        {
+            first.asked_to_evict(Eviction { connection, holds });
+        }
+    }
+
+    /// Handles a subscription that the server has ended. When a node of a cluster loses a slot, it ends the
+    /// subscriptions of that slot, one by one. Locks in other slots stay.
+    fn unsubscribed(&mut self, channel: &[u8], now: Instant) {
+        let why = "the server ended the subscription";
+        let error = Error::new(Status::Disconnected, why);
+        if !(self.is_shared() && self.server.is_node()) {
+            return self.abort(LossReason::Unsubscribed, &error);
+        }
+        if let Some(names) = self.channels.lock_of(channel) {
+            self.revoke(&names, None, (LossReason::Unsubscribed, &error), now);
+        }
+    }
+
+    /// Handles a command that the server has refused to one lock. The other locks of the connection stay.
+    fn refused(&mut self, owner: &Owner, purpose: Purpose, why: Error, now: Instant) {
+        let why = ConnectionError::Refused(why).describe(&self.server, true);
+        self.change(&owner.names, now, |channel, cx, ended| {
+            channel.refused((owner.serial, purpose), &why, cx, ended);
+        });
+    }
+
+    fn leave_refused(&mut self, mut leave: RefusedLeave, now: Instant) {
+        let Ok(stream) = &self.stream else { return };
+        let (mutation, refusal) =
+            (stream.confirmation.mutation(), ConnectionError::Refused(leave.why));
+        if mutation.is(Mutant::CloseAtRefusedLeave) {
+            return self.fail(&refusal);
+        }
+        if mutation.is(Mutant::IgnoreRefusedLeave) {
+            let answer = if leave.is_awaited { Answer::Left } else { Answer::Nothing };
+            return self.pass_on(&leave.owner, answer, now);
+        }
+        leave.why = refusal.describe(&self.server, true);
+        self.leftovers.add(&leave, now);
+        if Inquiries::owns(&leave.owner) {
+            return self.inquiry_answered(&leave.owner, Err(leave.why));
+        }
+        self.change(&leave.owner.names, now, |channel, cx, ended| {
+            channel.leave_refused(&leave, cx, ended);
+        });
+    }
+
+    /// Handles a health check that the node has refused.
+    fn check_refused(&mut self, why: &Error, slot_alone: bool, now: Instant) {
+        match self.checked.clone().filter(|_| slot_alone) {
+            Some(names) => self.revoke(&names, None, (LossReason::Demoted, why), now),
+            None => self.abort(LossReason::Demoted, why),
+        }
+    }
+
+    fn revoke(
+        &mut self,
+        names: &Names,
+        serial: Option<u64>,
+        why: (LossReason, &Error),
+        now: Instant,
+    ) {
+        self.forget_check_by(names);
+        self.change(names, now, |channel, cx, ended| channel.revoke(serial, why, cx, ended));
+    }
+}
+
+/// How long a holder that returns waits for each step of the login at a node of a cluster.
+const NODE_LOGIN: Duration = Duration::from_secs(1);
+
+/// The timers of a session: for owed answers, for its locks, and for its deadline.
+impl<T: Transport> Session<T> {
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        let Ok(stream) = &self.stream else {
+            return self.in_grace.as_ref().map(|in_grace| in_grace.next_timer());
+        };
+        let owed = self.given_up_at(stream);
+        let health =
+            self.checks.next_timer(&stream.confirmation).map(|at| stream.timeline.instant(at));
+        let (counts, leaves) = (stream.counting.next_timer(), self.leftovers.next_timer());
+        [owed, self.channels.next_timer(), counts, leaves, health, self.unread]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// When an owed answer is too late. `None` if the server owes none.
+    fn given_up_at(&self, stream: &RespStream<T>) -> Option<Instant> {
+        let since = stream.owed_since()?;
+        let limit = if stream.is_connected() { self.answer_timeout } else { self.connect_limit };
+        if self.is_replaceable(stream) {
+            // Give up early on a cluster node that does not answer a returning holder's login. A frozen node still accepts
+            // connections, while its replica may have taken over.
+            let is_trying_node =
+                self.usage == Usage::Returning && self.server.is_node() && !stream.is_logged_in();
+            let limit = if is_trying_node { limit.min(NODE_LOGIN) } else { limit };
+            let session = self.checks.timeouts().certain_for().min(self.shortened);
+            return Some(since.max(stream.stepped()) + limit.min(session / 4));
+        }
+        if self.checks.guards_hold() {
+            return None;
+        }
+        Some(since + limit).max(self.release_waits_until)
+    }
+
+    /// Whether a reservation depends on this connection, so that it has to be replaced early if it goes silent.
+    fn is_replaceable(&self, stream: &RespStream<T>) -> bool {
+        let is_at_stake = match self.usage {
+            Usage::Plain => false,
+            Usage::Reserving => self.checks.guards_hold() || self.is_unreserving,
+            Usage::Returning => true,
+        };
+        is_at_stake && !stream.confirmation.mutation().is(Mutant::NeverReplace)
+    }
+
+    /// Runs the timers that are due. Most wait until everything is read, because the awaited reply may be in the socket. A
+    /// holder's deadline does not wait, or a flood of messages could put it off.
+    fn fire_timers(&mut self, now: Instant, is_all_read: bool) {
+        if let Some(mut in_grace) = self.in_grace.take_if(|in_grace| in_grace.poll(now)) {
+            in_grace.close();
+        }
+        if is_all_read || self.checks.timeouts().is_session() {
+            self.watch_deadline(now);
+        }
+        let (Ok(stream), true) = (&self.stream, is_all_read) else {
+            return;
+        };
+        self.is_unreserving &= !stream.is_quiet();
+        if self.given_up_at(stream).is_some_and(|at| now >= at) {
+            return self.abort(LossReason::Unresponsive, &self.no_answer());
+        }
+        while let Some(names) = self.channels.take_due(now) {
+            self.change(&names, now, |channel, cx, _| channel.fire_timers(cx));
+        }
+        self.end_if_superseded();
+        let Ok(stream) = &mut self.stream else { return };
+        self.leftovers.repeat(now, stream);
+        if let Some((lane, mut counts)) = stream.counting.poll(now) {
+            stream.queue_in(lane, Priority::Poll, &mut counts, now, None);
+        }
+    }
+}
+
+/// The health checks of a connection. One check serves all its locks: a message that has to come back.
+impl<T: Transport> Session<T> {
+    /// Sends a health check, or ends the connection, if that is due.
+    fn watch_deadline(&mut self, now: Instant) {
+        let Ok(stream) = &self.stream else { return };
+        match self.checks.poll(stream.timeline.time(now), &stream.confirmation) {
+            Some(Due::Check) => self.check(now),
+            Some(Due::Loss) => self.abort_unconfirmed(),
+            None => {}
+        }
+    }
+
+    /// Ends the connection if it has answered a ping so late that a waiter may be about to reap it. This needs a session timeout:
+    /// without one, health checks are too rare to tell a late pong from a ping that arrived late.
+    fn end_if_reapable(&mut self, now: Instant) {
+        let Ok(stream) = &mut self.stream else { return };
+        stream.confirmation.judge(stream.timeline.time(now));
+        if stream.confirmation.is_reapable() && self.checks.timeouts().is_session() {
+            self.abort_unconfirmed();
+        }
+    }
+
+    fn abort_unconfirmed(&mut self) {
+        let server = &self.server;
+        let text = match self.checks.timeouts() {
+            _ if self
+                .stream
+                .as_ref()
+                .is_ok_and(|stream| stream.confirmation.has_dropped_pong()) =>
+            {
+                format!(
+                    "{server} has refused the reply to a waiter, which may now disconnect this client"
+                )
+            }
+            HoldTimeouts::Session { timeout, .. } => {
+                let ms = timeout.as_millis();
+                format!("{server} has not confirmed the lock within the session timeout of {ms} ms")
+            }
+            HoldTimeouts::Checks { .. } => {
+                format!("{server} does not deliver messages: a health check failed")
+            }
+        };
+        self.abort(LossReason::Unresponsive, &Error::new(Status::Unresponsive, text));
+    }
+
+    /// Sends a health check. A shared connection may have a channel for that. Otherwise the checks use the presence
+    /// channel of each lock in turn, so that every slot of a cluster is checked from time to time.
+    fn check(&mut self, now: Instant) {
+        let Ok(stream) = &mut self.stream else { return };
+        let (lane, mut commands, channel) = match stream
+            .shared_id()
+            .filter(|_| self.has_own_channel)
+        {
+            Some(id) => (Lane::Connection, Commands::default(), Names::library_connection_name(id)),
+            None => {
+                let Some(next) = self.channels.next_on_lock_channel(self.checked.as_ref()) else {
+                    return;
+                };
+                self.checked = Some(next.names().clone());
+                // Queue the check in that lock's lane. If the lock's leave overtook it, the check would never come back.
+                (Lane::of(next.names()), Commands::of(next.names()), next.presence_channel())
+            }
+        };
+        let number = stream.confirmation.check_sent(stream.timeline.time(now));
+        commands.check_health(channel, &wire::write_health(number));
+        stream.queue_in(lane, Priority::Vital, &mut commands, now, None);
+    }
+
+    /// Reads a message. Returns `true` if it is a health check.
+    fn read_check(&mut self, payload: &[u8], now: Instant) -> bool {
+        let (Ok(stream), Some(number)) = (&mut self.stream, wire::read_health(payload)) else {
+            return false;
+        };
+        stream.confirmation.check_returned(number, stream.timeline.time(now))
+    }
+
+    /// Forgets a check through this lock's channel, because the server does not serve the lock any more. The check may
+    /// not come back, and says nothing about the other locks.
+    fn forget_check_by(&mut self, names: &Names) {
+        if self.checked.as_ref().is_some_and(|last| last.channel() == names.channel()) {
+            self.stream.iter_mut().for_each(|stream| stream.confirmation.forget_checks());
+        }
+    }
+}
+
+/// A session fetches the full list, for the waiters of all connections of its client.
+impl<T: Transport> Session<T> {
+    /// Starts to fetch a full list for a waiter, on this connection or on a separate one, if the list cache allows that now.
+    fn demand_list(&mut self, demand: Demand, now: Instant) {
+        let Ok(stream) = &self.stream else { return };
+        let (holds, mutation) =
+            (self.channels.stake() == Stake::Hold, stream.confirmation.mutation());
+        match self
+            .list_cache
+            .with(|list_cache| list_cache.begin_fetch(demand, holds, mutation, now))
+        {
+            Some(FetchedOn::Waiter) => self.fetch_full_list(now),
+            Some(FetchedOn::Separate) if !self.list_cache.clone().fetch_separately() => {
+                self.list_cache.with(|list_cache| list_cache.abandon_fetch(false));
+            }
+            _ => {}
+        }
+    }
+
+    /// Asks the server for the full list.
+    pub(crate) fn fetch_full_list(&mut self, now: Instant) {
+        self.fetching = Fetching::AfterLogin;
+        if self.is_open() { self.continue_fetch(now) } else { self.abandon_fetch(false) }
+    }
+
+    fn continue_fetch(&mut self, now: Instant) {
+        if self.fetching == Fetching::AfterLogin
+            && let Ok(stream) = &mut self.stream
+            && stream.is_logged_in()
+        {
+            self.fetching = Fetching::Sent;
+            self.list_cache.with(|list_cache| list_cache.note_sent(now));
+            let mut commands = stream.commands_of(None);
+            commands.list_clients();
+            stream.queue(&mut commands, now, None);
+        }
+    }
+
+    fn fetched(&mut self, reply: std::result::Result<String, String>, now: Instant) {
+        self.fetching = Fetching::No;
+        let list = reply.map(|text| ClientList::read(&text));
+        self.list_cache.with(|list_cache| list_cache.store(list, now));
+    }
+
+    fn abandon_fetch(&mut self, was_logged_in: bool) {
+        if std::mem::replace(&mut self.fetching, Fetching::No) != Fetching::No {
+            self.list_cache.with(|list_cache| list_cache.abandon_fetch(was_logged_in));
+        }
     }
 }

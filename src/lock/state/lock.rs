@@ -12,17 +12,18 @@ use super::join::{Expected, Join, Purpose};
 use super::period::Period;
 use super::release::{LateLeave, Release, Releasing, Stay};
 use super::retry::RetryPolicy;
-use super::returning::{self, Return};
+use super::returning;
+use super::returning::Return;
 use super::settings::Settings;
 use super::time_limit::TimeLimit;
 use super::wait_status::WaitStatus;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
-use crate::base::options::Wait;
+use crate::base::options::{GRACE, Wait};
 use crate::connection::session::{
     AttemptId, Call, Comeback, Contention, HoldKind, Orphan, RequestEvent, Usage,
 };
-use crate::protocol::hold::Deadline;
+use crate::protocol::hold::{Deadline, Storage};
 use crate::protocol::{Entry, HoldTimeouts, HolderId, Mode, Mutant};
 
 /// For how long after a turn of foreign members an acquire checks for another turn before it joins. While such members wait, a
@@ -42,7 +43,7 @@ pub struct Machine<C> {
     turn: Option<(Instant, bool)>,
     pub(super) period: Option<Period>,
     pub(super) limit: Option<TimeLimit>,
-    pub(super) late_leaves: Vec<LateLeave<C>>,
+    late_leaves: Vec<LateLeave<C>>,
     pub(super) outbox: Outbox<C>,
 }
 
@@ -292,7 +293,7 @@ impl<C: Clone> Machine<C> {
         }
     }
 
-    pub(super) fn is_latest(&self, only: Option<HoldId>) -> bool {
+    fn is_latest(&self, only: Option<HoldId>) -> bool {
         only.is_none_or(|hold| hold.0 == self.member.attempt.hold)
     }
 
@@ -675,7 +676,7 @@ impl<C: Clone> Machine<C> {
         self.lose(loss);
     }
 
-    pub(super) fn lose(&mut self, loss: Loss) {
+    fn lose(&mut self, loss: Loss) {
         self.limit = None;
         let Outbox { notices, chores } = &mut self.outbox;
         match replace(&mut self.state, State::Lost(loss.clone())) {
@@ -687,5 +688,182 @@ impl<C: Clone> Machine<C> {
             _ => notices.push_back(Notice::Unheld),
         }
         notices.push_back(Notice::Lost(loss));
+    }
+}
+
+/// Ends a hold against the program's will: for an operator, or at its time limit. The member stays for the grace.
+impl<C: Clone> Machine<C> {
+    /// Ends the hold of this attempt as lost, and leaves the lock channel after the grace. `false` if it has left already.
+    pub fn evict(&mut self, attempt: AttemptId, now: Instant) -> bool {
+        let at = self.end_of_grace(now);
+        if attempt == self.member.attempt {
+            let message = "an operator has evicted the holder".to_owned();
+            self.lose_and_stay(Loss { reason: LossReason::Evicted, message }, at, None);
+        }
+        let leave = self.late_leaves.iter_mut().find(|leave| leave.attempt == attempt);
+        leave.map(|leave| leave.at = leave.at.min(at)).is_some()
+    }
+
+    /// Makes the present hold end `span` after the uptime `from`. A zero `span` means no limit.
+    pub fn limit_hold(&mut self, span: Duration, from: Duration) {
+        if !span.is_zero() && self.is_held() {
+            self.limit = Some(TimeLimit { span, ends: from + span });
+            self.outbox.notices.push_back(Notice::Limited(from + span));
+        }
+    }
+
+    /// Whether [`expire`](Self::expire) would end the hold.
+    pub fn has_reached_limit(&self, now: Now) -> bool {
+        self.limit.is_some_and(|limit| limit.left(now).is_zero())
+    }
+
+    /// Ends the hold as lost if it has reached `hold_at_most`. A running period continues, as after a release.
+    pub fn expire(&mut self, now: Now) {
+        let Some(limit) = self.limit.filter(|limit| limit.left(now).is_zero()) else { return };
+        let grace_ends = match self.settings.timeouts {
+            _ if self.settings.mutant == Some(Mutant::ExpireWithoutGrace) => now.instant,
+            HoldTimeouts::Session { .. } => self.end_of_grace(now.instant),
+            // Without a session timeout other losses have no grace, since nobody could ensure one. An expiry can have it.
+            HoldTimeouts::Checks { .. } => now.instant + GRACE,
+        };
+        self.lose_and_stay(limit.loss(), grace_ends, self.lingers_until(now));
+    }
+
+    /// Cuts the grace short: the members of holds that have ended leave the lock channel now.
+    pub fn end_grace(&mut self, now: Instant) {
+        for leave in &mut self.late_leaves {
+            (leave.at, leave.grace_ends) = (now, None);
+        }
+    }
+
+    fn end_of_grace(&self, now: Instant) -> Instant {
+        let timeouts = self.settings.timeouts;
+        now + timeouts.reap_after().saturating_sub(timeouts.certain_for())
+    }
+
+    fn lose_and_stay(&mut self, loss: Loss, grace_ends: Instant, period_ends: Option<Instant>) {
+        let (Ok((attempt, _)), Some(connection)) = (self.held(), self.connection().cloned()) else {
+            return;
+        };
+        let (at, reason) = match period_ends {
+            Some(end) => (end, Stay::in_period(self.period_storage())),
+            None => (grace_ends, Stay::Grace),
+        };
+        self.late_leaves.push(LateLeave {
+            connection,
+            attempt,
+            at,
+            reason,
+            grace_ends: Some(grace_ends),
+        });
+        self.lose(loss);
+    }
+}
+
+/// What a lock object does for its period: it begins it, sends it again, stays a member for it, and gives it back.
+/// A period outlasts connections, so the lock object remembers it: to send it after a return, or remove it if the job never starts.
+impl<C: Clone> Machine<C> {
+    /// Begins a period for a hold that has none, and returns the call that sends it.
+    pub fn begin_period(
+        &mut self,
+        span: Duration,
+        defers_release: bool,
+        now: Now,
+    ) -> Option<Action<C>> {
+        let ((attempt, _), sender) =
+            self.held().ok().filter(|_| self.period.is_none()).zip(self.id())?;
+        self.period = Some(Period::new(span, sender, defers_release, now));
+        Some(Action::Call(self.connection()?.clone(), attempt, Call::BeginPeriod(span)))
+    }
+
+    /// What the server has done with the period of the latest acquire. `None` until it has answered.
+    pub fn period_storage(&self) -> Option<Storage> {
+        self.period.as_ref()?.storage
+    }
+
+    /// Until when the member would stay on the lock channel for its period, if the hold were released now.
+    pub fn lingers_until(&self, now: Now) -> Option<Instant> {
+        let period =
+            self.period.as_ref().filter(|period| period.defers_release && self.is_held())?;
+        let is_needed = Stay::in_period(period.storage) == Stay::ForPeriod;
+        period.ends(now).filter(|_| is_needed || self.settings.lingers)
+    }
+
+    /// Ends the period of a grant whose work has not started. Without `only`, the lock has to be held or lost. Returns `None` if
+    /// there is no period to end, and else the call that removes it, if the hold still has a connection.
+    pub fn give_period_back(
+        &mut self,
+        only: Option<HoldId>,
+        now: Now,
+    ) -> Option<Option<Action<C>>> {
+        let is_meant =
+            self.is_latest(only) && (only.is_some() || self.is_held() || self.loss().is_some());
+        let is_own =
+            !self.member.is_reader && self.settings.mutant != Some(Mutant::KeepUnusedPeriod);
+        let (period, attempt) = (self.period.take_if(|_| is_meant && is_own)?, self.member.attempt);
+        self.outbox.chores.retain(
+            |chore| !matches!(chore, Action::Call(_, its, Call::BeginPeriod(_)) if *its == attempt),
+        );
+        let mut connection = self.connection().cloned();
+        for leave in self.late_leaves.iter_mut().filter(|leave| leave.attempt == attempt) {
+            connection = Some(leave.connection.clone());
+            if leave.reason != Stay::Grace {
+                leave.at = now.instant;
+            }
+        }
+        let is_refused = period.storage == Some(Storage::Refused) && period.senders.len() == 1;
+        let (ends, senders) = (period.ends(now).filter(|_| !is_refused)?, period.senders);
+        let call = |(connection, sender): (C, &HolderId)| {
+            Action::Call(connection, attempt, Call::RemovePeriod(*sender))
+        };
+        let call = connection.zip(senders.last()).map(call);
+        self.outbox.notices.push_back(Notice::Unused);
+        // The hold's own connection may break before it has removed the period, so another connection removes it too.
+        let orphan = |sender| Notice::Orphaned(attempt, Orphan::Period { sender, ends });
+        self.outbox.notices.extend(senders.into_iter().map(orphan));
+        Some(call)
+    }
+
+    /// Turns `linger` off: the members of released holds leave as soon as the server has stored their periods.
+    pub fn stop_lingering(&mut self, now: Instant) {
+        self.settings.lingers = false;
+        self.end_lingering(now);
+    }
+
+    fn end_lingering(&mut self, now: Instant) {
+        let lingering = self.late_leaves.iter_mut().filter(|leave| leave.reason == Stay::Lingering);
+        lingering.for_each(|leave| leave.at = now);
+    }
+
+    fn period_answered(&mut self, attempt: AttemptId, storage: Storage, now: Now) {
+        self.outbox.notices.push_back(Notice::Period(storage));
+        if let Some(period) = self.period.as_mut().filter(|_| attempt == self.member.attempt) {
+            period.storage = Some(storage);
+        }
+        let mut leaves = self.late_leaves.iter_mut();
+        if let Some(leave) =
+            leaves.find(|its| (its.attempt, its.reason) == (attempt, Stay::ForPeriod))
+        {
+            leave.reason = Stay::in_period(Some(storage));
+        }
+        if !self.settings.lingers {
+            self.end_lingering(now.instant);
+        }
+    }
+
+    /// Sends the rest of the period again after a return. The first command may have been lost with the old connection, or with
+    /// the old master.
+    fn send_period_again(&mut self, connection: &C, sender: HolderId, now: Now) {
+        let is_faulty = self.settings.mutant == Some(Mutant::SendPeriodOnce);
+        let Some(period) = self.period.as_mut().filter(|_| !is_faulty) else { return };
+        let Some(left) = period.left(now) else {
+            // The period is over, so it no longer matters whether the server has stored it.
+            period.storage.get_or_insert(Storage::Stored);
+            return;
+        };
+        period.senders.push(sender);
+        period.storage = None;
+        let call = Action::Call(connection.clone(), self.member.attempt, Call::BeginPeriod(left));
+        self.outbox.chores.push_back(call);
     }
 }

@@ -22,11 +22,9 @@
 mod acquire;
 mod arrival;
 mod errors;
-mod eviction;
 mod io;
 mod join;
 mod lock;
-mod lock_periods;
 mod period;
 mod release;
 mod removals;

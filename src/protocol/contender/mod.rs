@@ -1,38 +1,330 @@
 //! The state machine of one acquire. It begins when the client joins the lock channel, and ends
 //! when the client has left it.
+//!
+//! `asking` finds out who else is on the lock channel, and `reaping` ends members that do not answer.
 
 mod asking;
-mod counting;
-mod foreign;
-mod holding;
 mod io;
 mod line;
-mod lining_up;
-mod order;
 mod reap_scan;
 mod reaping;
-mod scan_schedule;
 mod stage;
-mod state;
 #[cfg(test)]
 mod tests;
-mod timers;
-mod trying;
 
 use std::collections::VecDeque;
+use std::hash::{Hash, Hasher};
 
+use self::line::{Line, Waiter};
+use self::stage::{Absence, Comeback, ForeignMembers, ForeignTurn, Holding, Stage, Waiting};
 use super::Time;
+use super::confirmation::VERIFIES;
 use super::holder_query::HolderQuery;
-use super::id::{HolderId, MemberId, ReplyTo};
-use super::message::{Answer, Asker, Audience, Event, Mode, Ping, Standing, State};
-use super::mutant::Mutant;
+use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
+use super::message::{Answer, Asker, Audience, Come, Counter, Event, Mode, Ping, Standing, State};
+use super::mutant::{Mutant, Mutation};
 use super::names::Names;
-use super::roster::Blocked;
-use stage::{Absence, Comeback, ForeignMembers, Holding, Stage};
+use super::probe::Probe;
+use super::roster::{Blocked, Roster};
 
 pub use io::{Input, KnownBy, Output, Phase, Stop, Suspect, Timer, Timing};
-pub use state::Contender;
 
+/// The state machine of one acquire of one lock.
+#[derive(Clone, Debug)]
+pub struct Contender {
+    id: HolderId,
+    wants: Mode,
+    /// The shared connection, if the contender is on one.
+    shared_id: Option<SharedConnectionId>,
+    timing: Timing,
+    stage: Stage,
+    roster: Roster,
+    /// The number of the latest ping. Right after a join it is the number of the next one.
+    number: u32,
+    /// The earlier pings whose response channels are still subscribed.
+    kept_pings: Vec<u32>,
+    precision: Precision,
+    /// Whether the server has counted wrong. From then on a reader asks all members.
+    miscounted: bool,
+    /// Whether the server has been asked for the number of subscribers and has not replied yet.
+    counting: bool,
+    line: Line,
+    /// Whether the acquire has ended, and the member only stays to reap. See [`abandon`](Self::abandon).
+    is_abandoned: bool,
+    /// The highest id of the waiters that were there first. `None` once all members have answered.
+    latest_earlier: Option<HolderId>,
+    /// The highest id of a waiter with a far lower ticket than the contender, but a higher id. The contender rejoins after it.
+    latest_passed: Option<HolderId>,
+    /// The time that the first join took. It shows how far away the server is.
+    round_trip: Time,
+    /// The time at which the contender sends its first join.
+    begun_at: Time,
+    /// The time at which the acquire gives up, if it has a timeout.
+    gives_up_at: Option<Time>,
+    /// The clock of this host at time zero, written as an id.
+    id_at_epoch: Option<HolderId>,
+    /// The place in the queue that was reported last.
+    reported_place: Option<usize>,
+    outputs: VecDeque<Output>,
+    mutation: Mutation,
+    delayed_asker: Option<Box<(HolderId, Mode)>>,
+}
+
+/// How the receivers of a ping are counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Precision {
+    /// By a command after the ping.
+    Plain,
+    /// In one step with the ping, because plain counts were ambiguous on this channel.
+    Exact,
+    /// By a command after the ping, because the server refuses the one step.
+    Refused,
+}
+
+impl Contender {
+    /// Starts an acquire. The first output is [`Output::Join`].
+    pub fn new(id: HolderId, wants: Mode, timing: Timing) -> Self {
+        Self {
+            id,
+            wants,
+            shared_id: None,
+            timing,
+            stage: Stage::Joining { heard_ping: false },
+            roster: Roster::new(),
+            number: 0,
+            kept_pings: Vec::new(),
+            precision: Precision::Plain,
+            miscounted: false,
+            counting: false,
+            line: Line::new(timing.seats()),
+            is_abandoned: false,
+            latest_earlier: Some(HolderId(0)),
+            latest_passed: None,
+            round_trip: Time::ZERO,
+            begun_at: Time::ZERO,
+            gives_up_at: None,
+            id_at_epoch: None,
+            reported_place: None,
+            outputs: VecDeque::from([Output::Join { number: 0, seated: false }]),
+            mutation: Mutation::default(),
+            delayed_asker: None,
+        }
+    }
+
+    /// Makes the acquire go straight into the line if there is one. Use this for a lock that had to
+    /// wait in the line a moment ago. If there is no line any more, the acquire takes up to four round
+    /// trips more. Call this before any input. It has no effect on readers, which never go into the line,
+    /// and on an acquire that does not wait.
+    #[must_use]
+    pub fn expecting_line(mut self) -> Self {
+        if self.wants == Mode::Exclusive && !self.timing.non_blocking {
+            self.stage = Stage::DrawingTicket;
+            self.outputs = VecDeque::from([Output::DrawTicket]);
+        }
+        self
+    }
+
+    /// Makes the acquire check first whether it is the turn of foreign members. Use this for a lock
+    /// that has met such a turn in the last seconds. It costs one round trip. Call this before any
+    /// input. It has no effect on an acquire that expects a line or does not wait.
+    #[must_use]
+    pub fn expecting_turn(mut self) -> Self {
+        if matches!(self.stage, Stage::Joining { .. }) && !self.timing.non_blocking {
+            self.stage = Stage::BackedOff(Absence::before_join());
+            self.counting = true;
+            self.outputs = VecDeque::from([Output::LookForTurn]);
+        }
+        self
+    }
+
+    fn forget_members(&mut self) {
+        self.roster.clear();
+    }
+
+    /// Joins the lock channel as if no line had been expected.
+    fn join_first(&mut self) {
+        self.stage = Stage::Joining { heard_ping: false };
+        self.outputs = VecDeque::from([Output::Join { number: 0, seated: false }]);
+    }
+
+    /// Moves the contender to a shared connection. Call this before any input.
+    pub fn move_to_shared_connection(&mut self, shared_id: SharedConnectionId) {
+        if !matches!(
+            self.stage,
+            Stage::Joining { .. } | Stage::Held(_) | Stage::AskingHolder { .. }
+        ) {
+            // Undo `expecting_line` and `expecting_turn`: on a shared connection, a client's waiters first wait for each other.
+            (self.counting, self.line) = (false, Line::new(self.timing.seats()));
+            self.join_first();
+        }
+        self.shared_id = Some(shared_id);
+    }
+
+    /// Tells whether the contender searches for members that do not answer.
+    pub fn is_scanning(&self) -> bool {
+        self.waiting().is_some_and(|waiting| waiting.reap_scan.is_some())
+    }
+
+    /// Returns the shared connection, if the contender is on one.
+    pub fn shared_id(&self) -> Option<SharedConnectionId> {
+        self.shared_id
+    }
+
+    /// Sets the time at which the acquire gives up. The caller still has to stop it then. The
+    /// contender leaves the line before, when a call would come too late.
+    #[must_use]
+    pub fn until(self, gives_up_at: Option<Time>) -> Self {
+        Self { gives_up_at, ..self }
+    }
+
+    /// Sets the clock of the host: `zero` is an id drawn at time zero. With it, the order of
+    /// arrival holds even if the clocks of the hosts differ.
+    #[must_use]
+    pub fn with_clock(self, zero: HolderId) -> Self {
+        Self { id_at_epoch: Some(zero), ..self }
+    }
+
+    /// Sets the time of the join, if the acquire first waited for others of the same client.
+    pub fn joins_at(&mut self, now: Time) {
+        self.begun_at = now;
+        if self.ticket().is_some() {
+            self.line.count(now, &mut self.outputs);
+        }
+    }
+
+    /// Tells whether `other` on the same connection may hold through this membership: a reader
+    /// beside this reader, or a writer after this writer. It may not if a member of another client
+    /// is before it.
+    pub fn lets_in(&self, other: &Self) -> bool {
+        let alike = self.is_held() && self.wants == other.wants && self.shared_id.is_some();
+        let id = MemberId::Hex(other.id);
+        alike
+            && self.line.is_next(other.ticket())
+            && !self.roster.blocks_successor(&id, other.wants)
+    }
+
+    /// Keeps the member on the lock channel after its acquire has ended, until all others have answered or are reaped. It gets no
+    /// grant. Otherwise a series of short acquires would never finish a reap scan. Returns whether the member stays.
+    pub fn abandon(&mut self) -> bool {
+        let is_on_channel = matches!(self.phase(), Phase::Joining | Phase::Waiting);
+        if is_on_channel && !self.is_resolved() && !self.is_mutant(Mutant::LeaveScanUnfinished) {
+            (self.is_abandoned, self.gives_up_at) = (true, None);
+        }
+        self.is_abandoned
+    }
+
+    /// Tells whether members of other clients may be ahead of this client's next waiter, which waits for this contender to leave.
+    pub fn has_rivals(&self) -> bool {
+        !self.is_held() || self.roster.len() > 0
+    }
+
+    /// Returns the intervals and time limits.
+    pub fn timing(&self) -> &Timing {
+        &self.timing
+    }
+
+    /// Switches on a known fault. Without the feature `mutants` this does nothing.
+    #[doc(hidden)]
+    pub fn with_mutant(mut self, mutant: Option<Mutant>) -> Self {
+        self.mutation = Mutation(mutant);
+        self
+    }
+
+    /// Returns the known fault that is switched on.
+    pub fn mutation(&self) -> Mutation {
+        self.mutation
+    }
+
+    /// Returns the id of this acquire.
+    pub fn id(&self) -> HolderId {
+        self.id
+    }
+
+    /// Returns the mode that the contender wants or holds.
+    pub fn wants(&self) -> Mode {
+        self.wants
+    }
+
+    /// Returns the stage of the acquire.
+    pub fn phase(&self) -> Phase {
+        self.stage.phase()
+    }
+
+    /// Tells whether the member `id` is in the roster.
+    pub fn knows(&self, id: HolderId) -> bool {
+        self.roster.contains(&MemberId::Hex(id))
+    }
+
+    fn is_held(&self) -> bool {
+        matches!(self.stage, Stage::Held(_))
+    }
+
+    fn waiting(&self) -> Option<&Waiting> {
+        match &self.stage {
+            Stage::Waiting(waiting) => Some(waiting),
+            _ => None,
+        }
+    }
+
+    fn waiting_mut(&mut self) -> Option<&mut Waiting> {
+        match &mut self.stage {
+            Stage::Waiting(waiting) => Some(waiting),
+            _ => None,
+        }
+    }
+
+    /// Returns the number of the latest ping. Before the first ping after a join, it is the number of that ping.
+    pub fn ping_number(&self) -> u32 {
+        self.number
+    }
+
+    /// Tells whether the contender waits, and all members that were counted at its latest ping have answered.
+    pub fn is_resolved(&self) -> bool {
+        self.waiting().is_some_and(Waiting::is_resolved)
+    }
+
+    /// Returns the token of the response channel of ping `number`. It is unique because the ids
+    /// are. The contender needs no message to know it.
+    pub fn reply_to(&self, number: u32) -> u128 {
+        self.id.0.wrapping_add(u128::from(number))
+    }
+
+    /// Returns the number of the ping to which a response channel belongs. Returns `None` if it is not a ping of this contender.
+    pub fn number_of(&self, token: u128) -> Option<u32> {
+        let number = u32::try_from(token.wrapping_sub(self.id.0)).ok()?;
+        (number <= self.number).then_some(number)
+    }
+
+    fn is_mutant(&self, mutant: Mutant) -> bool {
+        self.mutation.is(mutant)
+    }
+}
+
+/// Hashes everything that may still matter. The times and the number of the ping are left out. The
+/// explorer lets any armed timer fire at any moment, so contenders that differ only in these behave
+/// alike. Data without a meaning in the present stage is left out, too.
+impl Hash for Contender {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        (self.id, self.wants, &self.stage, &self.outputs, &self.line, self.is_abandoned)
+            .hash(hasher);
+        match &self.stage {
+            Stage::Joining { .. } => (&self.roster, &self.delayed_asker).hash(hasher),
+            Stage::Waiting(waiting) => {
+                (&self.roster, &self.delayed_asker, self.latest_passed).hash(hasher);
+                // An answer to the ping before still shows that a member is alive. If that ping was the scan's first,
+                // it also shows who is missing on the list.
+                let scan = waiting.reap_scan.as_ref();
+                scan.map(|scan| ((self.number - scan.first()).min(2), scan.timed < self.number))
+                    .hash(hasher);
+            }
+            Stage::Held(_) | Stage::Leaving { .. } | Stage::Gone => return,
+            _ => {}
+        }
+        (self.counting, self.precision, self.miscounted).hash(hasher);
+    }
+}
+
+/// Inputs, and the way from the join to the grant and the leave.
 impl Contender {
     /// Returns the next output, the oldest first. The caller has to take all outputs after each input.
     pub fn next_output(&mut self) -> Option<Output> {
@@ -413,4 +705,481 @@ impl Contender {
 fn waiting(wants: Mode) -> Standing {
     let state = State::Waiting;
     Standing::Queue { wants, state }
+}
+
+/// The timers of a contender: when each is due, and what it starts.
+impl Contender {
+    /// Returns the timers that can be set in this stage.
+    fn timers(&self) -> &'static [Timer] {
+        match &self.stage {
+            Stage::Joining { .. } | Stage::Leaving { .. } | Stage::Gone => &[],
+            Stage::Held(_) => &[Timer::Call, Timer::Recheck],
+            _ => &Timer::ALL,
+        }
+    }
+
+    /// Returns the time of this timer, if it is set.
+    pub fn due(&self, timer: Timer) -> Option<Time> {
+        match &self.stage {
+            Stage::Waiting(waiting) => self.due_waiting(waiting, timer),
+            Stage::AskingHolder { joins_at, .. } if timer == Timer::Rejoin => *joins_at,
+            Stage::InLine => self.due_in_line(timer),
+            Stage::BackedOff(absence) => self.due_backed_off(absence, timer),
+            Stage::Held(holding) => self.due_held(holding, timer),
+            _ => None,
+        }
+    }
+
+    fn due_backed_off(&self, absence: &Absence, timer: Timer) -> Option<Time> {
+        match timer {
+            Timer::Count if !self.counting => {
+                let gap = match absence.is_before_join() {
+                    true => self.timing.check_interval / 4,
+                    false => self.timing.count_every.saturating_mul(self.place()),
+                };
+                Some(absence.counted_at.saturating_add(gap))
+            }
+            Timer::Rejoin => {
+                let back = absence.since.saturating_add(self.jittered());
+                // Until the first reply to `LookForTurn`, the end of the turn is `Time::MAX`, and no timer is set.
+                let back = absence.turn.map_or(back, |turn| back.max(turn.until));
+                Some(back).filter(|back| *back < Time::MAX)
+            }
+            _ => None,
+        }
+    }
+
+    fn due_waiting(&self, waiting: &Waiting, timer: Timer) -> Option<Time> {
+        match (&waiting.probe, timer) {
+            (Probe::Open(_), Timer::AskAgain | Timer::ReapScan | Timer::Recheck)
+                if self.is_mutant(Mutant::AskOnlyWhenFewer) =>
+            {
+                None
+            }
+            (Probe::Open(open), Timer::AskAgain) if !waiting.is_about_to_reap() => {
+                Some(open.at.saturating_add(open.patience))
+            }
+            (Probe::Open(open), Timer::Recheck) => self.due_hurry(waiting, open),
+            (Probe::Open(open), Timer::ReapScan) => self.due_reap_scan(waiting, open),
+            (Probe::Open(open), Timer::Count) if !self.counting && open.expected.is_some() => {
+                let place = if self.is_scanning() { 1 } else { self.place() };
+                let gap = self.timing.count_every.saturating_mul(place);
+                // Keep the slow pace of a long wait. Otherwise all waiters would count faster at once when the holder stalls.
+                let gap = gap.max(self.first_waiters_gap(waiting));
+                Some(waiting.counted_at.max(open.at).saturating_add(gap))
+            }
+            (Probe::Resolved { .. }, Timer::Count) if !self.counting => {
+                Some(self.next_count(waiting))
+            }
+            (Probe::Resolved { at }, Timer::Recheck) => {
+                if self.is_mutant(Mutant::NeverRecheck) {
+                    return None;
+                }
+                let since = waiting.checked_at.max(*at);
+                // Foreign readers that wait come and go, and the next ping tells them from holders.
+                let soon = self.place() == 1 && self.roster.may_have_foreign_reader();
+                Some(since.saturating_add(match soon {
+                    true => self.timing.count_every * 4,
+                    false => self.recheck_gap(),
+                }))
+            }
+            (_, Timer::Call) => self.due_in_line(timer),
+            _ => None,
+        }
+    }
+
+    /// Returns how long a waiter goes without a ping of its own or of a waiter ahead. The second
+    /// waiter follows the first closely, because that one may be on the host of a silent holder.
+    fn recheck_gap(&self) -> Time {
+        let unavailable = self.timing.unavailable;
+        (unavailable.saturating_mul(self.place() - 1).saturating_add(unavailable / 5))
+            .max(unavailable)
+    }
+
+    /// Returns one to three times the check interval. The time is random, so that two members that
+    /// met once do not meet each time. The contender comes back earlier if the channel is empty. If
+    /// it came back earlier to a channel with members, it would make their probes fail.
+    fn jittered(&self) -> Time {
+        self.timing.check_interval + self.timing.check_interval / 32_768 * self.jitter()
+    }
+
+    /// Returns a number below 65,536 that differs between members and between pings. It needs no
+    /// source of random numbers, because the ids are random.
+    fn jitter(&self) -> u32 {
+        let seed = self.reply_to(self.number.wrapping_mul(0x9e37_79b9));
+        let mixed = (seed ^ (seed >> 64)).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+        (mixed >> 112) as u32
+    }
+
+    fn on_timer(&mut self, now: Time, timer: Timer) {
+        if self.due(timer).is_none() {
+            return;
+        }
+        match timer {
+            Timer::AskAgain => self.run_out(now),
+            Timer::ReapScan => self.look_for_silent(now),
+            Timer::Count => self.count(),
+            Timer::Recheck if self.is_held() => self.forget_members(),
+            Timer::Recheck => self.recheck(now),
+            Timer::Rejoin if self.holder_query().is_some() => self.join_unrefused(now),
+            Timer::Rejoin => self.come_back(now),
+            Timer::Visit => self.visit(now),
+            Timer::Look | Timer::LivenessCheck | Timer::OutOfTime | Timer::Call => {
+                let come = self.line.on_timer(now, timer, &mut self.outputs);
+                come.into_iter().for_each(|come| self.come(now, come));
+            }
+        }
+    }
+}
+
+/// What a holder does by itself. Health checks and the deadline belong to its connection.
+impl Contender {
+    /// Turns a new contender into that of a holder that returns on a new connection. The contender joins and answers as a holder
+    /// without asking anybody, because the reservation has kept the lock for it.
+    #[must_use]
+    pub fn returning(mut self) -> Self {
+        self.stage = Stage::Held(Holding::default());
+        self
+    }
+
+    /// Records that another holder has returned on a new connection. Earlier pings did not reach it, so a waiter has to ping
+    /// again before it may hold. If this contender's grant `is_withheld` from the program, it gives the grant back and rejoins.
+    pub fn meet_returned(&mut self, is_withheld: bool) {
+        match &mut self.stage {
+            Stage::Waiting(waiting) => waiting.needs_new_ping = true,
+            Stage::Held(_) if is_withheld => self.back_off(Comeback::As(self.id)),
+            _ => {}
+        }
+    }
+
+    fn due_held(&self, holding: &Holding, timer: Timer) -> Option<Time> {
+        match timer {
+            Timer::Call => self.due_in_line(timer),
+            Timer::Recheck => self.due_forget(holding),
+            _ => None,
+        }
+    }
+
+    /// Returns when a reader that holds on a shared connection forgets the waiters in its roster. A dead waiter there would keep
+    /// out this client's other readers for ever. The first waiter pings once in `unavailable`, so after twice that time without a
+    /// ping no waiter on the lock channel is alive.
+    fn due_forget(&self, holding: &Holding) -> Option<Time> {
+        let keeps_out = self.shared_id.is_some() && self.wants == Mode::Shared;
+        let silence = self.timing.unavailable.saturating_mul(2);
+        (keeps_out && self.roster.len() > 0).then(|| holding.asked_at.saturating_add(silence))
+    }
+
+    fn on_healthy(&mut self, number: u32) {
+        if self.is_held() && number & VERIFIES != 0 {
+            self.outputs.push_back(Output::Verified { number });
+        }
+    }
+
+    fn verify(&mut self) {
+        if let Stage::Held(holding) = &mut self.stage {
+            holding.verify = holding.verify.wrapping_add(1) | VERIFIES;
+            self.outputs.push_back(Output::Verify { number: holding.verify });
+        }
+    }
+}
+
+/// A try waits for the holder's answer for three round trips (two are needed), plus this time for the holder's thread to wake.
+const WAKE: Time = Time::from_millis(5);
+
+/// A try (an acquire that does not wait) at a crowded lock asks the holder before it joins (section 4.9). If many tries joined,
+/// each would have to answer the pings of all others.
+///
+/// Only a holder's answer makes the try fail. A count is not enough, because it includes a holder whose release is on its way.
+impl Contender {
+    /// Makes a writer that does not wait ask the holder first. Use this after [`Output::MetCrowd`]. A free lock then takes
+    /// one more round trip. Call this before any input.
+    #[must_use]
+    pub fn expecting_crowd(mut self) -> Self {
+        if self.is_trying_writer() {
+            self.stage = Stage::AskingHolder { query: None, joins_at: None };
+            self.outputs = VecDeque::from([Output::Count(Audience::All)]);
+        }
+        self
+    }
+
+    fn is_trying_writer(&self) -> bool {
+        self.wants == Mode::Exclusive && self.timing.non_blocking
+    }
+
+    /// Returns the token of the channel on which the try expects a holder's answer.
+    pub fn holder_query(&self) -> Option<u128> {
+        if let Stage::AskingHolder { query, .. } = self.stage {
+            query.map(HolderQuery::token)
+        } else {
+            None
+        }
+    }
+
+    fn ask_holder(&mut self, now: Time, members: u64) {
+        if members == 0 {
+            return self.join_unrefused(now);
+        }
+        if self.is_mutant(Mutant::RefuseByCount) {
+            return self.tell_place(0);
+        }
+        let query = HolderQuery::new(self.id, members);
+        let patience = (now.saturating_sub(self.begun_at).saturating_mul(3) + WAKE)
+            .min(self.timing.unavailable);
+        self.stage = Stage::AskingHolder {
+            query: Some(query),
+            joins_at: Some(now.saturating_add(patience)),
+        };
+        self.outputs.push_back(Output::AskHolder(query.token()));
+    }
+
+    fn on_holder_answered(&mut self) {
+        if let Stage::AskingHolder { joins_at, .. } = &mut self.stage
+            && joins_at.take().is_some()
+        {
+            self.outputs.push_back(Output::MetCrowd(true));
+            self.tell_place(0);
+        }
+    }
+
+    /// Joins the lock channel, because no holder has answered. The try goes on like any other, and so can find a silent holder.
+    fn join_unrefused(&mut self, now: Time) {
+        let query = self.holder_query();
+        self.begun_at = now;
+        self.join_first();
+        if let Some(token) = query {
+            // RESP2 allows the join's `CLIENT SETNAME` only without a subscription.
+            self.outputs.push_front(Output::StopAskingHolder(token));
+        }
+        self.outputs.push_back(Output::MetCrowd(false));
+    }
+
+    /// Tells whether this member has to answer the query. Only holders do, and of the readers among them only a sample.
+    fn answers(&self, query: HolderQuery) -> bool {
+        self.is_held() && (self.wants == Mode::Exclusive || query.picks(self.jitter()))
+    }
+}
+
+/// How a contender goes from the lock channel into the [`Line`], and back.
+impl Contender {
+    /// Returns the own ticket, if the contender has drawn one.
+    pub fn ticket(&self) -> Option<Ticket> {
+        self.line.ticket
+    }
+
+    /// Tells whether the contender is on the lock channel, or leaving it, although it has a place in the line.
+    pub fn is_visiting(&self) -> bool {
+        self.line.is_visiting()
+    }
+
+    /// Returns whom [`Output::AskAlive`] asks, and the ticket or the block on whose channel they answer.
+    pub fn liveness_check(&self) -> Option<(Audience, Ticket)> {
+        self.line.question()
+    }
+
+    /// Records when a liveness check that had to wait in the send queue has reached the server. Pass `None` while it waits, so
+    /// that this time does not count as silence of the members.
+    pub fn liveness_check_sent(&mut self, at: Option<Time>) {
+        self.line.time_question_from(at.unwrap_or(Time::MAX));
+    }
+
+    /// Tells whether a newcomer has to go into the line. Readers stay on the lock channel. They often
+    /// come in groups, and a whole group gets the lock at once.
+    fn finds_a_line(&self, writers: u64, line: u64) -> bool {
+        let is_crowded = writers > u64::from(self.timing.seats());
+        let has_waiters = line > 0 && !self.is_mutant(Mutant::JumpLine);
+        let is_new = self.number == 0 && !self.line.is_overdue() && !self.is_abandoned;
+        is_new && self.wants == Mode::Exclusive && (is_crowded || has_waiters)
+    }
+
+    /// Leaves the lock channel, and draws a ticket meanwhile. A contender that has answered a ping is
+    /// `known` to other members.
+    fn go_to_line(&mut self, known: bool) {
+        self.outputs.extend([Output::MetLine(true), Output::LeaveForLine { known }]);
+        self.stage = Stage::EnteringLine { has_drawn: self.ticket().is_some() };
+        self.outputs.extend(self.ticket().is_none().then_some(Output::DrawTicket));
+    }
+
+    fn on_drawn(&mut self, now: Time, ticket: Option<Ticket>) {
+        match &mut self.stage {
+            // The acquire has drawn this ticket before its join, while it waited for other lock objects of its client to leave.
+            Stage::Joining { .. } if self.number == 0 => self.line.ticket = ticket,
+            Stage::EnteringLine { has_drawn: has_drawn @ false } => {
+                *has_drawn = true;
+                self.line.ticket = ticket;
+            }
+            Stage::DrawingTicket => {
+                if self.round_trip.is_zero() {
+                    self.round_trip = now.saturating_sub(self.begun_at);
+                }
+                self.line.ticket = ticket;
+                self.enter_line(now);
+            }
+            _ => {}
+        }
+    }
+
+    /// Enters the line, now that the contender is off the lock channel.
+    fn enter_line(&mut self, now: Time) {
+        if self.ticket().is_none() {
+            return self.come(now, Come::UNCALLED);
+        }
+        let Self { timing, gives_up_at, .. } = *self;
+        let gives_up_at = if timing.non_blocking { Some(Time::ZERO) } else { gives_up_at };
+        let waiter = Waiter { unavailable: timing.unavailable, gives_up_at, jitter: self.jitter() };
+        self.stage = Stage::InLine;
+        self.line.enter(now, waiter, &mut self.outputs);
+        self.forget_call_if(Mutant::EnterLineUnseen);
+    }
+
+    fn on_counter(&mut self, now: Time, counter: Counter) {
+        if !self.is_mutant(Mutant::IgnoreCounter) {
+            self.line.on_counter(now, counter, &mut self.outputs);
+            self.forget_call_if(Mutant::MoveUnseen);
+        }
+    }
+
+    /// Takes a seat, joins the lock channel, calls the next waiter, and pings. A waiter from the line is seldom alone on the
+    /// channel, so it pings without waiting for the count of its join.
+    fn come(&mut self, now: Time, come: Come) {
+        // The contender needs a higher id than the waiters with lower tickets, even if the clocks differ. Members that were on
+        // the lock channel before its id was drawn stay ahead, too.
+        let after = self.line.follow(come, &mut self.outputs);
+        if self.id <= after {
+            self.id = self.id.just_after(after);
+        }
+        self.join();
+        self.line.has_joined(now, self.id, &mut self.outputs);
+        self.wait(now);
+    }
+
+    /// Joins without a seat, to reap silent members. Under overload the waiters reach the seats just before they give up, so only
+    /// a newcomer has the time for that. A visit ends when all members have answered, or with the visitor's call.
+    fn visit(&mut self, now: Time) {
+        self.line.visit(&mut self.outputs);
+        self.join();
+        self.wait(now);
+    }
+
+    /// Returns the time of a timer of the line.
+    fn due_in_line(&self, timer: Timer) -> Option<Time> {
+        let fault = match timer {
+            Timer::Look => Mutant::NeverLook,
+            Timer::LivenessCheck => Mutant::NeverCheckLiveness,
+            Timer::Visit => Mutant::NeverVisit,
+            Timer::Call => Mutant::NeverPassOver,
+            _ => return self.line.due(timer),
+        };
+        self.line.due(timer).filter(|_| !self.is_mutant(fault))
+    }
+
+    fn forget_call_if(&mut self, fault: Mutant) {
+        if self.is_mutant(fault) {
+            self.outputs.retain(|output| !matches!(output, Output::Call(_)));
+        }
+    }
+}
+
+/// Turns for foreign members that wait off the lock channel (rule 7).
+///
+/// portalocker 3.2 and older wait off the lock channel, and ping it now and then. They get the lock
+/// only when the channel is empty. The channel of a busy lock is never empty. So some of their
+/// pings mean that it is their turn. A waiter that hears such a ping leaves the channel for a
+/// while. All members hear the same pings, so they all leave together.
+///
+/// Later versions come to the lock channel and ask all members there. That fails if anybody joins
+/// or leaves meanwhile. In a crowd somebody always does. So a holder that hears such a ping offers
+/// a turn to the foreign members. The server allows that only every few seconds.
+impl Contender {
+    /// Tells whether this ping of a foreign member means that it is its turn. The names of these
+    /// response channels end in a random decimal number. So about half of the pings count as a turn.
+    fn is_turn(reply_to: &ReplyTo) -> bool {
+        match reply_to {
+            ReplyTo::Name(name) => {
+                name.bytes().last().is_some_and(|last| (b'1'..=b'5').contains(&last))
+            }
+            // This ping comes from a portalocker newer than 3.2, whose turn begins with `Event::Turn`.
+            ReplyTo::Token(_) => false,
+        }
+    }
+
+    /// Returns how long a foreign member may take to look again and get the lock. It waits 0.1 s
+    /// for an answer, and then sleeps for its check interval. Both times vary by half.
+    fn turn_lasts(&self) -> Time {
+        self.timing.check_interval / 4 * 9
+    }
+
+    /// Handles the ping of a foreign member: the contender backs off if it is the member's turn.
+    fn heard_foreign(&mut self, now: Time, reply_to: &ReplyTo) {
+        if Self::is_turn(reply_to) {
+            return self.give_turn(now, ForeignMembers::OffChannel { was_empty: false });
+        }
+        if let (ReplyTo::Token(_), Stage::Held(holding)) = (reply_to, &mut self.stage)
+            && !std::mem::replace(&mut holding.offered_turn, true)
+        {
+            self.outputs.push_back(Output::OfferTurn);
+        }
+    }
+
+    /// Finds out which foreign readers cannot hold. A reader of portalocker says the same whether it
+    /// holds or waits. But it leaves the lock channel between two attempts, and no attempt succeeds
+    /// while a writer is there. So only a reader that has answered two pings in a row may hold.
+    fn refuse_late_readers(&mut self) {
+        let Stage::Waiting(waiting) = &mut self.stage else { return };
+        if self.wants == Mode::Shared {
+            return;
+        }
+        let present: Vec<_> = self.roster.foreign_readers().cloned().collect();
+        let before = waiting.foreign_readers.replace(present);
+        if let Some(before) = before {
+            self.roster.refuse_readers_except(&before);
+        }
+    }
+
+    /// Handles the count of the waiters that back off for foreign members. With none, there is no turn, and the contender joins.
+    fn on_turn_seen(&mut self, now: Time, waiters: u64) {
+        self.counting = false;
+        let until = now.saturating_add(self.turn_lasts());
+        let Stage::BackedOff(absence) = &mut self.stage else { return };
+        absence.counted_at = now;
+        if let Some(turn) = &mut absence.turn {
+            turn.until = turn.until.min(until);
+        }
+        if waiters == 0 {
+            self.come_back(now);
+        }
+    }
+
+    /// Tells whether the contender is leaving the lock channel for a turn of foreign members. The caller then has to subscribe to
+    /// [`Names::turn`](crate::protocol::Names::turn) until the next join, so that newcomers see the turn.
+    pub fn gives_turn(&self) -> bool {
+        let of = |turn: &ForeignTurn| turn.of == ForeignMembers::OnChannel;
+        matches!(&self.stage, Stage::BackingOff(Comeback::Later(Some(turn))) if of(turn))
+    }
+
+    /// Joins the lock channel, for the first time or again.
+    fn come_back(&mut self, now: Time) {
+        match &self.stage {
+            Stage::BackedOff(absence) if absence.is_before_join() => {
+                self.begun_at = now;
+                self.join_first();
+            }
+            _ => self.join(),
+        }
+    }
+
+    /// Leaves the lock channel to the foreign members for a while.
+    fn give_turn(&mut self, now: Time, of: ForeignMembers) {
+        if self.timing.non_blocking {
+            return;
+        }
+        let until = now.saturating_add(self.turn_lasts());
+        match self.stage {
+            Stage::Waiting(_) => {
+                self.back_off(Comeback::Later(Some(ForeignTurn { until, of })));
+                self.outputs.push_back(Output::BackOff { until });
+            }
+            Stage::Held(_) => self.outputs.push_back(Output::BackOff { until }),
+            _ => {}
+        }
+    }
 }

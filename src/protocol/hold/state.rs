@@ -1,6 +1,7 @@
-//! The data of a [`Hold`], and what others may ask of it.
+//! The state machine of a [`Hold`].
 //!
-//! ```text waiting --grant--> drawing --token--> granted --report--> held --release--> releasing --> ended
+//! ```text
+//! waiting --grant--> drawing --token--> granted --report--> held --release--> releasing --> ended
 //!                     ^   |                |                ^  |                              ^
 //!       entry is gone |   | an entry is    |   entry stands |  +---- deadline, entry lost ----+
 //!                     |   v in the way     |                |
@@ -10,30 +11,32 @@
 use std::collections::VecDeque;
 
 use super::deadline::Deadline;
-use super::io::{KeyCheck, Output, Rules, Timer};
+use super::io::{
+    Claim, End, Ending, Evidence, Failure, Input, KeyCheck, Output, Rules, Storage, Timer, Verdict,
+};
 use super::key_checks::{PendingKeyChecks, next_key_check};
-use super::reservation::{AT_ONCE, Reservation};
-use crate::protocol::{Mode, Mutant, Mutation, Phase, Time};
+use super::reservation::{ASK_IN_PAUSE, AT_ONCE, ClaimOrCheck, Reservation, Schedule};
+use crate::protocol::{HoldTimeouts, Mode, Mutant, Mutation, Phase, Time};
 
 /// The state machine of one hold on one connection, from its acquire to its end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Hold {
-    pub(super) rules: Rules,
-    pub(super) state: State,
+    rules: Rules,
+    state: State,
     /// The phase of the contender through which the hold waits or holds.
-    pub(super) phase: Phase,
-    pub(super) guard: Guard,
+    phase: Phase,
+    guard: Guard,
     /// Since when the hold's grant has waited for an entry.
-    pub(super) blocked_since: Option<Time>,
-    pub(super) period: Period,
+    blocked_since: Option<Time>,
+    period: Period,
     /// The end of the latest period of any hold by the same contender. `None` if none has had one.
-    pub(super) period_ends: Option<Time>,
-    pub(super) mutation: Mutation,
-    pub(super) outputs: VecDeque<Output>,
+    period_ends: Option<Time>,
+    mutation: Mutation,
+    outputs: VecDeque<Output>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum State {
+enum State {
     /// The hold waits for the contender's grant.
     Waiting {
         /// Whether a token was drawn with the join. It is valid only if the join finds no other member.
@@ -59,7 +62,7 @@ pub(super) enum State {
 
 /// Whether the server has confirmed after the grant that the member is still there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum SignOfLife {
+enum SignOfLife {
     None,
     Asked,
     Given,
@@ -67,22 +70,22 @@ pub(super) enum SignOfLife {
 
 /// How a hold finds the entries of other holds: by key checks, or by the claims for its own reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Guard {
+enum Guard {
     ChecksKeys(PendingKeyChecks),
     Reserves(Reserving),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Reserving {
-    pub(super) reservation: Reservation,
+struct Reserving {
+    reservation: Reservation,
     /// When the program asked for a verification. Only a renewal that is sent after this time answers it.
-    pub(super) verifying: Option<Time>,
+    verifying: Option<Time>,
     /// Whether the fencing token may be from before the return of an earlier holder.
-    pub(super) has_early_token: bool,
+    has_early_token: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Period {
+enum Period {
     /// This connection has not sent a period for the hold.
     Unsent,
     /// This connection has sent the period, so the server may have it.
@@ -251,7 +254,7 @@ impl Hold {
 
     /// Tells whether this answer lets a grant count. A lock without periods needs no keys, and has to work while the server
     /// cannot show them.
-    pub(super) fn accepts(&self, check: KeyCheck) -> bool {
+    fn accepts(&self, check: KeyCheck) -> bool {
         match check {
             KeyCheck::Clear | KeyCheck::Forbidden => true,
             KeyCheck::Taken | KeyCheck::Void => false,
@@ -259,23 +262,462 @@ impl Hold {
         }
     }
 
-    pub(super) fn needs_token(&self) -> bool {
+    fn needs_token(&self) -> bool {
         self.rules.fencing && self.rules.mode == Mode::Exclusive
     }
 
-    pub(super) fn reservation(&self) -> Option<Reservation> {
+    fn reservation(&self) -> Option<Reservation> {
         if let Guard::Reserves(reserving) = self.guard { Some(reserving.reservation) } else { None }
     }
 
-    pub(super) fn deadline(&self) -> Option<Deadline> {
+    fn deadline(&self) -> Option<Deadline> {
         Some(Deadline::after(self.reservation()?.confirmed()?, self.rules.timeouts))
     }
 
-    pub(super) fn next_key_check(&self, since: Time, answered: Time) -> Time {
+    fn next_key_check(&self, since: Time, answered: Time) -> Time {
         next_key_check(self.rules.mode, self.rules.check_interval, since, answered)
     }
 
-    pub(super) fn emit(&mut self, output: Output) {
+    fn emit(&mut self, output: Output) {
         self.outputs.push_back(output);
+    }
+
+    /// Handles an input. `now` is by the clock of deadlines.
+    pub fn handle(&mut self, now: Time, input: Input) {
+        match input {
+            Input::Phase(phase) => {
+                self.phase = phase;
+                self.unreserve_if_waiting();
+            }
+            Input::Starts => self.claim_early(now),
+            Input::Joined { is_first, seated } => self.joined(is_first, seated),
+            Input::Pinged => self.check_keys(Mutant::NoLookAtPing),
+            Input::Promoted => self.promoted(),
+            Input::Yields => self.withhold(Output::Withheld),
+            Input::Leaves => self.leave(),
+            Input::KeysChecked(check) => self.keys_checked(check, now),
+            Input::Claimed(verdict) => self.claimed(verdict, now),
+            Input::Token(token) => self.take_token(token),
+            Input::Alive => {
+                if let State::Granted(token, SignOfLife::Asked) = self.state {
+                    self.state = State::Granted(token, SignOfLife::Given);
+                }
+            }
+            Input::PeriodStored(is_stored) => self.period_answered(is_stored),
+            Input::CaughtUp(evidence) => self.report(evidence, now),
+            Input::BeginPeriod(span) => self.begin_period(span, now),
+            Input::PeriodUnused => self.period_ends = Some(now),
+            Input::Verify => self.verify(now),
+            Input::Shorten(timeouts) => self.shorten(timeouts),
+            Input::Timer(timer) if self.due(timer).is_none() => {}
+            Input::Timer(Timer::Deadline) => self.fail(Failure::Deadline),
+            Input::Timer(Timer::Ask) => self.ask(now),
+        }
+    }
+}
+
+/// The way from the contender's grant to its report: the fencing token, the key checks, and a recent confirmation.
+impl Hold {
+    /// Takes over the contender, and so the grant, from `before`: the hold on the same shared connection that has just released.
+    pub fn succeed(&mut self, before: &Self) {
+        if let (Guard::ChecksKeys(own), Guard::ChecksKeys(key_checks)) =
+            (&mut self.guard, before.guard)
+        {
+            *own = key_checks;
+        }
+        self.outlast(before);
+        if let State::Waiting { .. } = self.state {
+            self.promote();
+        }
+    }
+
+    /// Records that another hold of the same contender has ended. Its period may go on, so the member must leave silently.
+    pub fn outlast(&mut self, other: &Self) {
+        self.period_ends = self.period_ends.max(other.period_ends);
+    }
+
+    fn joined(&mut self, is_first: bool, seated: bool) {
+        if let Guard::ChecksKeys(key_checks) = &mut self.guard {
+            key_checks.has_checked = false;
+        }
+        // A writer with a seat is seldom alone. It checks the keys after its ping, or else after its grant.
+        if !seated {
+            self.check_keys(Mutant::NoLookAtJoin);
+        }
+        // A token that is drawn together with the join costs no round trip.
+        if is_first && self.needs_token() && self.state == (State::Waiting { has_drawn: false }) {
+            self.state = State::Waiting { has_drawn: true };
+            self.emit(Output::DrawToken);
+        }
+    }
+
+    /// Sends a key check. A hold with a reservation needs none, because its claim finds the entries of others.
+    fn check_keys(&mut self, unless: Mutant) {
+        let Guard::ChecksKeys(key_checks) = &mut self.guard else { return };
+        key_checks.has_checked = true;
+        if !self.mutation.is(unless) {
+            key_checks.sent();
+            self.emit(Output::CheckKeys);
+        }
+    }
+
+    /// Takes the grant of the hold's own contender, and sends a key check if there was none since the join.
+    fn promoted(&mut self) {
+        if matches!(self.guard, Guard::ChecksKeys(key_checks) if !key_checks.has_checked) {
+            self.check_keys(Mutant::NoLookAtJoin);
+        }
+        self.promote();
+    }
+
+    /// Takes a contender's grant. On a shared connection that may be the contender of another reader that already holds.
+    pub fn promote(&mut self) {
+        (self.phase, self.blocked_since) = (Phase::Held, None);
+        if let Guard::Reserves(reserving) = &mut self.guard {
+            reserving.reservation.promote(self.rules.timeouts);
+        }
+        self.resume();
+        self.fail_if_unknown();
+    }
+
+    /// Moves on towards reporting the grant. If the hold needs a fencing token and none is on its way, it draws one first.
+    fn resume(&mut self) {
+        self.state = match self.state {
+            State::Waiting { has_drawn: true } | State::Drawing => State::Drawing,
+            State::Waiting { .. } | State::Withheld if self.needs_token() => {
+                self.emit(Output::DrawToken);
+                State::Drawing
+            }
+            granted @ State::Granted(..) => granted,
+            _ => State::Granted(None, SignOfLife::None),
+        };
+    }
+
+    /// Holds back a grant that the program has not been told of. The fencing token is dropped, because the holder that this one
+    /// waits for may have a higher token.
+    fn withhold(&mut self, news: Output) {
+        match self.state {
+            State::Granted(Some(_), _) | State::Drawing
+                if self.mutation.is(Mutant::KeepEarlyToken) => {}
+            State::Granted(..) | State::Drawing => {
+                self.state = State::Withheld;
+                self.emit(news);
+            }
+            _ => {}
+        }
+    }
+
+    fn keys_checked(&mut self, check: KeyCheck, now: Time) {
+        let again_at = self.next_key_check(self.blocked_since.unwrap_or(now), now);
+        match &mut self.guard {
+            Guard::Reserves(reserving) => {
+                return reserving.reservation.keys_checked(check, again_at);
+            }
+            Guard::ChecksKeys(key_checks) => key_checks.answered(check, now),
+        }
+        if check == KeyCheck::Void
+            && matches!(
+                self.state,
+                State::Waiting { .. } | State::Drawing | State::Withheld | State::Granted(..)
+            )
+        {
+            return self.ask(now);
+        }
+        if self.phase != Phase::Held {
+            return;
+        }
+        if check == KeyCheck::Taken {
+            self.blocked_since.get_or_insert(now);
+            self.withhold(Output::Blocked);
+        } else if self.is_blocked() && !self.is_withheld() {
+            self.resume();
+        }
+        self.fail_if_unknown();
+    }
+
+    /// Ends the attempt if the server cannot tell whether a period runs. So the program learns why it waits.
+    fn fail_if_unknown(&mut self) {
+        let is_unknown = matches!(self.guard, Guard::ChecksKeys(key_checks) if key_checks.result() == Some(KeyCheck::Unknown));
+        let is_unreported =
+            matches!(self.state, State::Drawing | State::Withheld | State::Granted(..));
+        if is_unknown && is_unreported && !self.accepts(KeyCheck::Unknown) {
+            self.emit(Output::Failed(Failure::Unknown));
+            self.end(End::Lost);
+        }
+    }
+
+    /// Handles the reply to `Output::DrawToken`. A token that was drawn with a join that found other members is dropped: one of
+    /// them may get the lock first, with a higher token.
+    fn take_token(&mut self, token: u64) {
+        match self.state {
+            State::Drawing => self.state = State::Granted(Some(token), SignOfLife::None),
+            State::Waiting { .. } => self.state = State::Waiting { has_drawn: false },
+            _ => {}
+        }
+    }
+
+    /// Reports the grant to the program. If the server's latest answer is old, the member may have been reaped since, so this
+    /// asks the server for a sign of life first.
+    fn report(&mut self, evidence: Evidence, now: Time) {
+        let (State::Granted(token, sign), true) = (self.state, self.has_grant()) else { return };
+        let of_connection = Deadline::after(evidence.confirmed, self.rules.timeouts);
+        if self.rules.timeouts.is_session() {
+            let is_late = sign == SignOfLife::Given && of_connection.has_passed(now);
+            if is_late {
+                self.emit(Output::GiveUpConnection);
+            }
+            if evidence.is_reapable || is_late && !self.mutation.is(Mutant::KeepReapableConnection)
+            {
+                return;
+            }
+        }
+        // Ask for a sign of life only once. If that answer is slow too, so is the connection, and no fresher one is possible.
+        let is_recent = of_connection.allows_grant(self.rules.unavailable, now);
+        if sign == SignOfLife::None && !(is_recent && evidence.is_master) {
+            self.state = State::Granted(token, SignOfLife::Asked);
+            return self.emit(Output::AskAlive);
+        }
+        let confirmed = self.reservation().map_or(Some(evidence.confirmed), |own| own.confirmed());
+        self.outputs.extend(confirmed.map(Output::Confirmed));
+        self.state = State::Held;
+        self.emit(Output::Granted(token));
+        if let Some(span) = self.rules.period {
+            self.begin_period(span, now);
+        }
+    }
+
+    fn begin_period(&mut self, span: Time, now: Time) {
+        if self.is_held() && matches!(self.period, Period::Unsent | Period::Inherited) {
+            self.period = Period::Sent;
+            self.period_ends = self.period_ends.max(Some(now + span));
+            self.emit(Output::StorePeriod(span));
+        }
+    }
+
+    fn period_answered(&mut self, is_stored: bool) {
+        let storage = match self.guard {
+            _ if !is_stored => Storage::Refused,
+            Guard::ChecksKeys(key_checks) if key_checks.latest == KeyCheck::Forbidden => {
+                Storage::Invisible
+            }
+            _ => Storage::Stored,
+        };
+        if !is_stored {
+            self.period = Period::Refused;
+        }
+        self.emit(Output::Period(storage));
+    }
+}
+
+/// What a hold makes of the answers to its claims (section 6).
+impl Hold {
+    fn set_reservation(&mut self, reservation: Reservation) {
+        if let Guard::Reserves(reserving) = &mut self.guard {
+            reserving.reservation = reservation;
+        }
+    }
+
+    fn claim_early(&mut self, now: Time) {
+        if self.phase == Phase::Joining && self.reservation() == Some(Reservation::Idle) {
+            self.set_reservation(Reservation::Early(now));
+            self.emit(Output::Claim(Claim::Early));
+        }
+    }
+
+    /// Removes an entry for which the contender has no grant.
+    fn unreserve_if_waiting(&mut self) {
+        let Guard::Reserves(reserving) = &mut self.guard else { return };
+        let is_early = matches!(reserving.reservation, Reservation::Ready(_));
+        let keeps = matches!(self.phase, Phase::Joining | Phase::Held)
+            || is_early && self.mutation.is(Mutant::KeepEarlyEntry);
+        if !keeps && reserving.reservation.demote() {
+            self.emit(Output::Unreserve);
+        }
+    }
+
+    /// Sends the claim or the key check that is due.
+    fn ask(&mut self, now: Time) {
+        let question = match &mut self.guard {
+            Guard::Reserves(reserving) => reserving.reservation.ask(now),
+            Guard::ChecksKeys(key_checks) => {
+                key_checks.sent();
+                Some(ClaimOrCheck::CheckKeys)
+            }
+        };
+        self.outputs.extend(question.map(|question| match question {
+            ClaimOrCheck::Claim(claim) => Output::Claim(claim),
+            ClaimOrCheck::CheckKeys => Output::CheckKeys,
+        }));
+    }
+
+    fn verify(&mut self, now: Time) {
+        if let Guard::Reserves(reserving) = &mut self.guard {
+            reserving.verifying = Some(now);
+            reserving.reservation.hurry();
+        }
+    }
+
+    fn shorten(&mut self, timeouts: HoldTimeouts) {
+        if let Guard::Reserves(reserving) = &mut self.guard
+            && timeouts.certain_for() < self.rules.timeouts.certain_for()
+        {
+            self.rules.timeouts = timeouts;
+            reserving.reservation.hurry();
+        }
+    }
+
+    fn claimed(&mut self, verdict: Verdict, now: Time) {
+        let Guard::Reserves(reserving) = &mut self.guard else { return };
+        reserving.has_early_token |= matches!(verdict, Verdict::Void | Verdict::TooNew(_))
+            && reserving.reservation.confirmed().is_none();
+        match reserving.reservation {
+            Reservation::Early(sent) => self.claimed_early(verdict, sent, now),
+            Reservation::Wanted(Schedule::SentAt(sent)) => self.claimed_new(verdict, sent, now),
+            Reservation::Kept { renewal: Schedule::SentAt(sent), .. } => {
+                self.renewed(verdict, sent, now)
+            }
+            _ => {}
+        }
+    }
+
+    fn claimed_early(&mut self, verdict: Verdict, sent: Time, now: Time) {
+        self.set_reservation(match verdict {
+            Verdict::Void => Reservation::Early(now),
+            Verdict::Kept => Reservation::Ready(sent),
+            _ => Reservation::Idle,
+        });
+        match verdict {
+            Verdict::Void => self.emit(Output::Claim(Claim::Early)),
+            Verdict::TooNew(wait) => self.emit(Output::Deferred(wait)),
+            _ => self.unreserve_if_waiting(),
+        }
+    }
+
+    fn claimed_new(&mut self, verdict: Verdict, sent: Time, now: Time) {
+        match verdict {
+            Verdict::Kept => self.confirm(sent),
+            Verdict::Skipped => self.set_reservation(Reservation::Wanted(AT_ONCE)),
+            // The void claim may have made an entry. Repeat it right away, or a leave in between would not remove that entry.
+            Verdict::Void => self.ask(now),
+            Verdict::TooNew(wait) => {
+                let again = now + wait.min(ASK_IN_PAUSE);
+                self.set_reservation(Reservation::Wanted(Schedule::DueAt(again)));
+                self.emit(Output::Deferred(wait));
+                self.withhold(Output::Withheld);
+            }
+            Verdict::Taken | Verdict::Gone | Verdict::Refused => {
+                let since = *self.blocked_since.get_or_insert(now);
+                self.set_reservation(Reservation::Blocked(Schedule::DueAt(
+                    self.next_key_check(since, now),
+                )));
+                self.withhold(Output::Blocked);
+            }
+        }
+    }
+
+    fn renewed(&mut self, verdict: Verdict, sent: Time, now: Time) {
+        match verdict {
+            _ if self.deadline().is_some_and(|deadline| deadline.has_passed(now)) => {
+                self.fail(Failure::Deadline);
+            }
+            Verdict::Kept if self.mutation.is(Mutant::RenewAtArrival) => self.confirm(now),
+            Verdict::Kept => self.confirm(sent),
+            _ if self.mutation.is(Mutant::AnyAnswerRenews) => self.confirm(sent),
+            Verdict::Taken => self.fail(Failure::Taken),
+            Verdict::Gone | Verdict::TooNew(_) => self.fail(Failure::Gone),
+            Verdict::Skipped | Verdict::Void | Verdict::Refused => {
+                if let Guard::Reserves(reserving) = &mut self.guard {
+                    reserving.reservation.renew_again(verdict, self.rules.timeouts, now);
+                }
+            }
+        }
+    }
+
+    /// Records that the claim sent at `sent` has succeeded, and resumes a grant or a return that waited for that.
+    fn confirm(&mut self, sent: Time) {
+        let Guard::Reserves(reserving) = &mut self.guard else { return };
+        reserving.reservation = Reservation::kept(sent, self.rules.timeouts);
+        let drops_token = std::mem::take(&mut reserving.has_early_token)
+            && !self.mutation.is(Mutant::KeepEarlyToken);
+        match self.state {
+            State::Granted(Some(_), _) | State::Drawing if drops_token => {
+                self.state = State::Withheld;
+                self.resume();
+            }
+            State::Withheld => self.resume(),
+            State::Returning | State::Held => {
+                if reserving.verifying.take().is_some_and(|asked| asked > sent) {
+                    reserving.reservation.hurry();
+                }
+                self.emit(Output::Confirmed(sent));
+                if std::mem::replace(&mut self.state, State::Held) == State::Returning {
+                    self.emit(Output::Returned);
+                }
+                self.emit(Output::Verified(sent));
+            }
+            _ => {}
+        }
+    }
+
+    fn fail(&mut self, why: Failure) {
+        self.emit(Output::Failed(why));
+        self.end(End::Lost);
+    }
+}
+
+/// The end of a hold, and what it leaves on the server.
+impl Hold {
+    fn leave(&mut self) {
+        if let Guard::Reserves(reserving) = &mut self.guard
+            && !self.mutation.is(Mutant::KeepEntry)
+            && reserving.reservation.remove()
+        {
+            self.emit(Output::Unreserve);
+            // Renewals have extended the key that also holds the period, so its expiry has to be cut back. For a reader, the
+            // removal of the entry does that by itself.
+            let may_have_period = matches!(self.period, Period::Sent | Period::Inherited);
+            if may_have_period && self.rules.mode == Mode::Exclusive {
+                self.emit(Output::TrimPeriod);
+            }
+        }
+        self.state = match self.state {
+            State::Held | State::Releasing => State::Releasing,
+            State::Ended => State::Ended,
+            _ => State::GivingUp,
+        };
+    }
+
+    /// Records that the server has refused [`Output::Unreserve`], for example because it is moving the key. If the hold is
+    /// leaving, another connection has to remove the entry. A hold that still waits may need the entry's id again.
+    pub fn not_unreserved(&mut self) {
+        if matches!(self.state, State::Releasing | State::GivingUp) {
+            self.emit(Output::Ended(Ending::Orphaned));
+        }
+    }
+
+    /// Ends the hold. The outputs that follow only report the end, so the caller needs no connection for them.
+    pub fn end(&mut self, end: End) {
+        let is_orphan = end == End::Disconnected && self.may_have_entry();
+        if let Guard::Reserves(reserving) = &mut self.guard {
+            reserving.reservation = Reservation::Ended;
+        }
+        let ending = match std::mem::replace(&mut self.state, State::Ended) {
+            _ if end == End::Left => Ending::Departed,
+            State::Ended => return,
+            State::Held | State::Returning if self.rules.reserves && end == End::Disconnected => {
+                Ending::Away
+            }
+            State::Held | State::Returning => Ending::Lost,
+            // Another connection will remove the entry, and its reply confirms the release.
+            State::Releasing if is_orphan => Ending::Orphaned,
+            State::Releasing => Ending::Unconfirmed,
+            State::GivingUp => Ending::Departed,
+            State::Waiting { .. } | State::Drawing | State::Withheld | State::Granted(..) => {
+                Ending::Failed
+            }
+        };
+        if is_orphan && !matches!(ending, Ending::Away | Ending::Orphaned) {
+            self.emit(Output::Ended(Ending::Orphaned));
+        }
+        self.emit(Output::Ended(ending));
     }
 }

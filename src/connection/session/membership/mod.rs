@@ -1,38 +1,38 @@
 //! One membership of a lock channel: a contender on a connection, and the request that it serves.
 //!
-//! `inputs` turns answers and messages of the server into inputs of the contender. `outputs` carries out what the
-//! contender decides. `holds` connects both to the machine that decides whether a grant counts.
+//! A membership turns answers and messages of the server into inputs of the contender, and carries out its outputs. `holds`
+//! connects both to the machine that decides whether a grant counts, and `reaping` has the commands of a reap scan.
 
-mod abandoned;
 mod databases;
 mod holds;
-mod inputs;
-mod listing;
-mod outputs;
 mod priority;
 mod reaping;
-mod returning;
 mod scan_state;
-mod search;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use self::priority::Trigger;
 use self::scan_state::Reaping;
-use super::events::{AttemptId, RequestEvent};
+use super::context::Context;
+use super::events::{AttemptId, RequestEvent, WaitChange};
 use super::fault::Fault;
 use super::list_cache::SharedListCache;
 use super::request::Request;
 use super::usage::{HoldKind, Usage};
 use super::writer_signs::{WriterSign, WriterSigns};
-use crate::connection::session::context::Context;
+use crate::base::error::Error;
+use crate::base::loss::LossReason;
+use crate::protocol::hold::{End, KeyCheck};
 use crate::protocol::{
-    Contender, Deadline, HoldTimeouts, HolderId, Mode, Mutation, Name, Names, Phase,
-    SharedConnectionId, Time, Timer,
+    Answer, Asker, Audience, Contender, Deadline, Event, HoldTimeouts, HolderId, Input, Mode,
+    Mutant, Mutation, Name, Names, Output, Phase, Ping, ReplyTo, SharedConnectionId, Standing,
+    State, Stop, Ticket, Time, Timer, hold, wire,
 };
-use crate::redis::resp::{Commands, Owner};
-use crate::redis::server::Priority;
+use crate::redis::resp;
+use crate::redis::resp::{Commands, Members, Owner, rule};
+use crate::redis::server::{Count, Lane, Priority, RespStream};
 use crate::redis::transport::Transport;
 
 /// After how much silence the system closes a connection without health checks.
@@ -337,5 +337,756 @@ impl Membership {
     fn responses(&self, numbers: impl IntoIterator<Item = u32>) -> impl Iterator<Item = Name<'_>> {
         let is_other = |number: &u32| self.contender.reply_to(*number) != self.connection_id();
         numbers.into_iter().filter(is_other).map(|number| self.response(number))
+    }
+}
+
+/// Turns answers and messages of the server into inputs of the contender.
+impl Membership {
+    /// Joins the lock channel. No other membership on this connection may still be joining, waiting or holding.
+    pub(super) fn join_now<T: Transport>(&mut self, cx: &mut Context<T>) {
+        self.contender.joins_at(self.time(cx.now));
+        self.tell_phase(cx);
+        if self.usage == Usage::Reserving && cx.stream.is_ready_for(&self.owner.names) {
+            self.tell(None, hold::Input::Starts, cx);
+            self.carry_out(Trigger::Other, cx);
+            // The claim has been sent, and its entry keeps others waiting. So the join must not wait in the send queue.
+            return cx.stream.expedite(&Lane::of(&self.owner.names), cx.now);
+        }
+        if self.usage == Usage::Reserving && self.phase() == Phase::Joining {
+            self.request.put_off_claim(true);
+        }
+        let trigger = if self.usage == Usage::Returning { Trigger::Other } else { Trigger::Start };
+        self.carry_out(trigger, cx);
+    }
+
+    /// Removes the commands that begin this attempt from the send queue. Returns `false` if they are already sent.
+    pub(super) fn withdraw_commands<T: Transport>(&self, stream: &mut RespStream<T>) -> bool {
+        stream.withdraw(&Lane::of(&self.owner.names), Priority::Join, self.owner.serial)
+    }
+
+    /// Ends the request if its first join is still in the send queue, and removes that join. Returns whether it did.
+    pub(super) fn withdraw<T: Transport>(&mut self, stream: &mut RespStream<T>) -> bool {
+        let is_withdrawn = self.joins_first() && self.withdraw_commands(stream);
+        if is_withdrawn {
+            self.request.depart();
+        }
+        is_withdrawn
+    }
+
+    /// Passes an input to the contender and carries out its outputs.
+    pub(super) fn handle<T: Transport>(&mut self, input: Input, cx: &mut Context<T>) {
+        let trigger = if let Input::Timer(_) = input { Trigger::Timer } else { Trigger::Other };
+        self.feed(cx.now, input);
+        self.carry_out(trigger, cx);
+    }
+
+    /// Like [`handle`](Self::handle), for an input from a message on `channel`. A ping on the lock channel is marked as such,
+    /// because only there can it come from a reap scan.
+    pub(super) fn handle_message<T: Transport>(
+        &mut self,
+        channel: &[u8],
+        input: Input,
+        cx: &mut Context<T>,
+    ) {
+        self.feed(cx.now, input);
+        let is_scanned = channel == self.owner.names.channel().as_bytes();
+        self.carry_out(if is_scanned { Trigger::LockChannel } else { Trigger::Other }, cx);
+    }
+
+    fn feed(&mut self, now: Instant, input: Input) {
+        self.report_wait(&input);
+        if let Input::Ping(ping) = &input {
+            self.writer_signs.note(&ping.asker, self.contender.timing().unavailable, now);
+        }
+        let (was_scanning, was_resolved) =
+            (self.contender.is_scanning(), self.contender.is_resolved());
+        let suspected = self.contender.suspects_silence();
+        self.contender.handle(self.time(now), input);
+        if self.contender.suspects_silence() != suspected {
+            self.report_cause(RequestEvent::Waits(WaitChange::Scanning(!suspected)));
+        }
+        if self.contender.is_scanning() != was_scanning {
+            self.reset_search();
+        }
+        if !matches!(self.phase(), Phase::Joining | Phase::Waiting) {
+            self.clients.clear();
+        } else if self.contender.is_resolved() && !was_resolved {
+            self.clients.retain(|member, _| self.contender.knows(*member));
+        }
+        if self.joined.is_none() && !self.joins_first() {
+            self.joined = Some(now);
+        }
+    }
+
+    /// Tells the request that another acquire has pinged it, or why it still waits. This has to run before the contender gets the
+    /// input, which may end the wait.
+    fn report_wait(&mut self, input: &Input) {
+        let event = match input {
+            Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) if *id == self.id() => return,
+            Input::Ping(ping) if ping.asker != Asker::Observer => RequestEvent::Met,
+            _ if self.contender.phase() != Phase::Waiting => return,
+            Input::Timer(Timer::AskAgain) if self.contender.awaits_delivery() => return,
+            Input::Timer(Timer::AskAgain | Timer::ReapScan) => {
+                RequestEvent::Waits(WaitChange::Unanswered)
+            }
+            Input::Event(Event::Left(_)) => RequestEvent::Waits(WaitChange::Freed),
+            _ => return,
+        };
+        self.report_cause(event);
+    }
+
+    /// Ends the request and leaves the channels, because the server does not serve the lock any more.
+    pub(super) fn revoke<T: Transport>(
+        &mut self,
+        reason: LossReason,
+        error: &Error,
+        cx: &mut Context<T>,
+    ) {
+        self.request.end(End::Disconnected, reason, error);
+        self.handle(Input::Stop(Stop::Cancel), cx);
+    }
+
+    /// Passes on the ticket from [`draw_early`](Self::draw_early). The membership still waits for its turn to join.
+    pub(super) fn drawn_early<T: Transport>(
+        &mut self,
+        ticket: Option<Ticket>,
+        cx: &mut Context<T>,
+    ) {
+        self.keep_counter(ticket, cx);
+        self.contender.handle(self.time(cx.now), Input::Drawn(ticket));
+    }
+
+    fn keep_counter<T: Transport>(&self, drawn: Option<Ticket>, cx: &mut Context<T>) {
+        let Some(drawn) = drawn else { return };
+        self.send(Priority::Urgent, cx, |commands| {
+            commands.look_for_strays(&self.owner.names, drawn)
+        });
+    }
+
+    /// The input for the contender that an answer of the server stands for, if there is one.
+    pub(super) fn take_answer<T: Transport>(
+        &mut self,
+        answer: resp::Answer,
+        cx: &mut Context<T>,
+    ) -> Option<Input> {
+        use resp::Answer;
+        // These replies are steps between the contender's grant and the hold's. They count as progress of the server, not as
+        // waiting for other members.
+        if matches!(
+            answer,
+            Answer::KeysChecked(Ok(KeyCheck::Clear)) | Answer::Alive | Answer::Token(_)
+        ) && self.phase() == Phase::Held
+        {
+            self.joined = Some(cx.now);
+        }
+        // If there are other members, send the postponed claim now, to learn whether they only wait for a pause to end. A member
+        // that is alone claims with its grant.
+        if let Answer::Joined { members, line, .. } = answer
+            && self.request.put_off_claim(false)
+            && (members > 1 || line > 0)
+        {
+            self.tell(None, hold::Input::Starts, cx);
+        }
+        Some(match answer {
+            // In a cluster, a count of zero means that the slot has just moved away. With RESP2, the other socket reports that.
+            Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,
+            Answer::Joined { members: 2.., .. } if self.usage == Usage::Returning => {
+                self.ask_for_rivals(cx);
+                return None;
+            }
+            Answer::Free { writers } => {
+                self.keys_checked(Ok(KeyCheck::Clear), cx);
+                Input::Joined { members: 1, writers, line: 0 }
+            }
+            Answer::KeysChecked(check) => {
+                self.keys_checked(check, cx);
+                return None;
+            }
+            Answer::Joined { members, writers, line } => Input::Joined { members, writers, line },
+            Answer::Ticket(ticket) => {
+                self.keep_counter(ticket, cx);
+                Input::Drawn(ticket)
+            }
+            Answer::Called(front) => Input::Called(front),
+            Answer::Counted(members) => Input::Counted { members, audience: Audience::All },
+            Answer::CountedWriters(members) => {
+                Input::Counted { members, audience: Audience::Writers }
+            }
+            Answer::Turn(waiters) => Input::TurnSeen { waiters },
+            Answer::Pinged(number, count) => Input::Asked { number, count },
+            Answer::PingedWriters { number, count, other_readers } => {
+                self.contender.note_other_readers(other_readers);
+                Input::Asked { number, count }
+            }
+            Answer::ExactRefused(number, words) => {
+                self.report_refusal(rule::SCRIPT, &words);
+                Input::ExactRefused { number }
+            }
+            Answer::NotAtomic(number) => Input::ExactRefused { number },
+            Answer::Clients(list) => return self.listed(list, cx),
+            Answer::NoListById => return self.not_listed_by_id(),
+            Answer::Followed(followed) => return self.followed(&followed),
+            Answer::Noted { is_old } => return self.noted(is_old),
+            Answer::Left => Input::Unsubscribed,
+            Answer::Token(token) => {
+                self.tell(None, hold::Input::Token(token), cx);
+                return None;
+            }
+            Answer::Killed(count) => {
+                self.killed(count);
+                return None;
+            }
+            Answer::Entries(entries) => {
+                self.request.listed(&entries.unwrap_or_default(), self.wants(), cx.now);
+                return None;
+            }
+            Answer::Alive => {
+                self.contender.liveness_check_sent(Some(self.time(cx.now)));
+                self.tell(None, hold::Input::Alive, cx);
+                self.confirm_abandoned(cx.stream.answered_from());
+                return None;
+            }
+            Answer::Met(announced) => {
+                self.meet(announced);
+                return None;
+            }
+            Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Period { .. } => return None,
+            Answer::Nothing | Answer::Counts(_) | Answer::Reply(_) | Answer::InLine(..) => {
+                return None;
+            }
+        })
+    }
+
+    /// Reports that the server refuses a command. `rule` is the ACL rule that would allow it.
+    fn report_refusal(&mut self, rule: &str, words: &str) {
+        let what = format!("what the rule {rule} allows: {words}");
+        self.report_cause(RequestEvent::Waits(WaitChange::Hindered(what.into())));
+    }
+
+    /// Turns a message into an input of the contender. Returns `None` for a message that is not part of the protocol.
+    pub(super) fn read(&self, channel: &[u8], payload: &[u8], legacy: u32) -> Option<Input> {
+        let names = &self.owner.names;
+        if channel == names.channel().as_bytes() {
+            return wire::read_ping(names, payload).map(Input::Ping);
+        }
+        if channel == names.events().as_bytes() {
+            return wire::read_event(payload).map(Input::Event);
+        }
+        let ReplyTo::Token(token) = names.reply_to(std::str::from_utf8(channel).ok()?) else {
+            return None;
+        };
+        if self.contender.holder_query() == Some(token) {
+            return is_of_holder(payload).then_some(Input::HolderAnswered);
+        }
+        if Names::is_of_writers(token) {
+            let event = || wire::read_event(payload).map(Input::Event);
+            return wire::read_ping(names, payload).map(Input::Ping).or_else(event);
+        }
+        if Names::is_line(token) {
+            if let Some(counter) = wire::read_counter(payload) {
+                return Some(Input::Counter(counter));
+            }
+            let ping = wire::read_ping(names, payload)?;
+            return (ping.asker == Asker::Observer).then_some(Input::Ping(ping));
+        }
+        if let Some(ticket) = Names::ticket_of(token) {
+            let own = self.contender.ticket()?;
+            if ticket != own {
+                return (ticket == own.block(1) && is_alive(payload)).then_some(Input::Alive);
+            }
+            let come = wire::read_come(payload).map(Input::Come);
+            let come = come.or_else(|| wire::read_wait(payload).map(Input::Follows));
+            let sign = || if is_of_holder(payload) { Input::HolderAnswered } else { Input::Alive };
+            return come.or_else(|| is_alive(payload).then(sign));
+        }
+        let number = self.contender.number_of(token)?;
+        if let (Phase::Held, Some(number)) = (self.contender.phase(), wire::read_health(payload)) {
+            return Some(Input::Healthy { number });
+        }
+        // A reader's own ping to the writers comes back on the channel on which other members answer.
+        let own = |ping: &Ping| matches!(ping.asker, Asker::Member { id, .. } if id == self.id());
+        if let Some(ping) = wire::read_ping(names, payload).filter(own) {
+            return Some(Input::Ping(ping));
+        }
+        let wire::Pong { record, holder_info, .. } = wire::read_pong(payload, legacy);
+        databases::compare(names.channel(), self.database, holder_info.db);
+        Some(Input::Pong { number, record })
+    }
+}
+
+/// Whether this pong proves that its sender holds the lock. A foreign member's pong never does: it is the same while it waits.
+fn is_of_holder(payload: &[u8]) -> bool {
+    let standing = wire::read_pong(payload, 0).record.standing;
+    matches!(standing, Standing::Queue { state: State::Held, .. }) && !wire::is_withheld(payload)
+}
+
+/// Whether this answer shows that a member on the lock channel is alive and stays there.
+fn is_alive(payload: &[u8]) -> bool {
+    // Waiters of an earlier release send other messages to the line's channels. Those are no sign of life.
+    if payload.starts_with(br#"{"line":"#) {
+        return false;
+    }
+    let standing = wire::read_pong(payload, 0).record.standing;
+    !matches!(standing, Standing::Queue { state: State::Leaving, .. })
+}
+
+/// Carries out the outputs of the contender: commands to the server, and events for the request.
+impl Membership {
+    /// Carries out all outputs of the contender.
+    fn carry_out<T: Transport>(&mut self, trigger: Trigger, cx: &mut Context<T>) {
+        self.tell_phase(cx);
+        let Some(first) = self.next_output(cx.now) else { return };
+        (self.database, self.client_id) = (cx.stream.database(), cx.stream.client_id());
+        let mut commands = cx.stream.commands(&self.owner.names);
+        if self.phase() == Phase::Waiting && self.contender.is_standby(self.time(cx.now)) {
+            self.put_off_role(&mut commands);
+        }
+        let mut next = Some(first);
+        let (mut has_joined, mut priority) = (false, Priority::Poll);
+        while let Some(output) = next {
+            has_joined |= matches!(output, Output::Join { .. });
+            priority = priority.min(priority::of_output(&output, trigger));
+            match output {
+                Output::AskAlive if !cx.stream.has_room() => {
+                    // The ping has to wait in the send queue, and that time must not count as silence of the members. So the
+                    // liveness check is timed from the reply to a `PING` that follows it.
+                    self.ask_alive_channel(&mut commands);
+                    commands.alive();
+                    self.contender.liveness_check_sent(None);
+                }
+                Output::Count(audience)
+                    if self.contender.is_resolved()
+                        || self.contender.is_scanning() && cx.stream.is_shared() =>
+                {
+                    cx.stream.counting.add(Count {
+                        owner: self.owner.clone(),
+                        audience,
+                        role_age: commands.role_age,
+                    });
+                }
+                output => {
+                    if matches!(output, Output::LeaveLine { .. }) && cx.stream.is_resp2() {
+                        self.tell_successor(&mut commands);
+                    }
+                    if let Some(input) = hold::Input::before(&output, self.phase()) {
+                        self.tell_within(&mut commands, input, cx);
+                    }
+                    let after = hold::Input::after(&output);
+                    // A member that leaves an entry behind stays silent, so that others check the keys again. After a refused
+                    // leave it has to answer, or the asker would reap the connection. That is safe: such an asker checks the keys
+                    // after the entry was stored.
+                    let is_silent = matches!(output, Output::Pong { .. } | Output::Leave)
+                        && !self.is_leave_refused
+                        && self.request.hold.is_silent(cx.stream.timeline.time(cx.now));
+                    self.perform(output, trigger, is_silent, cx.now, &mut commands);
+                    if let Some(input) = after {
+                        self.tell_within(&mut commands, input, cx);
+                    }
+                }
+            }
+            next = self.next_output(cx.now);
+        }
+        if has_joined && cx.stream.needs_echo_test() {
+            commands.test_echo(self.presence_channel());
+        }
+        cx.stream.queue_as(priority, &mut commands, cx.now, &self.owner);
+        cx.stream.keep(commands);
+    }
+
+    /// Tells the next waiter in the line this member's id, before this member leaves the line for a seat. With RESP2, a round
+    /// trip passes between that leave and this member's own call. Another member could call the next waiter meanwhile, which with
+    /// a slower clock would pick a lower id and go first.
+    fn tell_successor(&self, commands: &mut Commands) {
+        if let (Phase::Waiting, Some(own)) = (self.phase(), self.contender.ticket())
+            && !self.contender.is_visiting()
+            && !self.mutation().is(Mutant::SuccessorUntold)
+        {
+            commands.tell_successor(&self.owner.names, own, self.contender.id());
+        }
+    }
+
+    /// The next output of the contender. If there is none, but the list cache has shown new members, the contender is told of
+    /// them first.
+    fn next_output(&mut self, now: Instant) -> Option<Output> {
+        let next = self.contender.next_output();
+        if next.is_none() && self.take_news() {
+            self.feed(now, Input::Found);
+            return self.contender.next_output();
+        }
+        next
+    }
+
+    fn tell_phase<T: Transport>(&mut self, cx: &mut Context<T>) {
+        if self.request.hold.phase() != self.phase() {
+            self.tell(None, hold::Input::Phase(self.phase()), cx);
+        }
+    }
+
+    /// Lets these commands rely on an earlier answer about the server's role, because no grant is likely to follow them.
+    fn put_off_role(&mut self, commands: &mut Commands) {
+        (commands.role_age, self.needs_role) = (self.contender.timing().unavailable, true);
+    }
+
+    fn perform(
+        &mut self,
+        output: Output,
+        trigger: Trigger,
+        is_silent: bool,
+        now: Instant,
+        commands: &mut Commands,
+    ) {
+        if matches!(output, Output::Join { .. } | Output::DropSeat { .. } | Output::Gone)
+            && std::mem::take(&mut self.marks_turn)
+        {
+            commands.drop_response(self.owner.names.turn());
+        }
+        let names = &self.owner.names;
+        match output {
+            Output::Join { seated, .. } => self.join(seated, commands),
+            Output::TakeSeat => {
+                // The member pings next, and from then on has to hear when others leave. So subscribe to the events too.
+                commands.subscribe(&[names.seats(), names.events().into()]);
+                (self.has_seat, self.follows_events) = (true, true);
+            }
+            Output::DropSeat { confirm } => commands.leave_line(&[names.seats()], confirm),
+            Output::LeaveForLine { known } => {
+                commands.leave(&self.channels());
+                self.clear_name(commands);
+                // The leave has also ended a visitor's subscriptions in the line. Renew them in the same batch, or a call could
+                // skip it.
+                if self.is_visitor {
+                    commands.subscribe(&self.line_channels());
+                }
+                if known {
+                    self.say_left(self.id(), commands);
+                }
+            }
+            Output::DrawTicket => commands.draw_ticket(names),
+            Output::EnterLine => commands.subscribe(&self.line_channels()),
+            Output::MoveInLine { from } => {
+                commands.leave_line(&names.line_channels(from), false);
+                commands.subscribe(&self.line_channels());
+            }
+            Output::LeaveLine { confirm } => commands.leave_line(&self.line_channels(), confirm),
+            Output::Call(call) => commands.call(names, self.contender.ticket(), call),
+            Output::AskAlive => self.ask_alive_channel(commands),
+            Output::AskHolder(token) => {
+                commands.open_response(names.token_channel(token));
+                self.ask_as_observer(Audience::All, token, commands);
+            }
+            Output::StopAskingHolder(token) => commands.drop_response(names.token_channel(token)),
+            Output::Ask { number, exact, subscribe, drop, audience } => {
+                self.ask(number, exact, subscribe, audience, now, commands);
+                self.needs_role = !commands.role_age.is_zero();
+                self.responses(drop).for_each(|old| commands.drop_response(old));
+            }
+            Output::ListMembers => self.list_members(now, commands),
+            Output::FindMembers => self.find_members(now, commands),
+            Output::CheckPresence(shared) => self.check_presence(shared, commands),
+            Output::Note { suspect, limit } => self.note(suspect, limit, commands),
+            Output::Reap(suspect) => self.kill(suspect, commands),
+            Output::Count(Audience::All) => commands.count(Members::Now, names.channel()),
+            Output::Count(Audience::Writers) => {
+                commands.count_writers(
+                    Members::Now,
+                    names.channel().into(),
+                    names.mode_channel(Mode::Shared),
+                );
+            }
+            Output::LookForTurn => commands.look_for_turn(names),
+            Output::Pong { .. } if is_silent => {}
+            Output::Pong { to, answer } => {
+                // A visitor hides its ticket. Other members would take it for a called waiter, and have the next waiter follow
+                // it.
+                let hides_ticket = self.is_visitor && trigger == Trigger::LockChannel;
+                let ticket = self.contender.ticket().filter(|_| !hides_ticket);
+                let (channel, payload) =
+                    (names.response_channel(&to), self.pong(answer, ticket, now));
+                match to {
+                    ReplyTo::Token(_) => commands.pong(
+                        channel,
+                        &payload,
+                        (trigger == Trigger::LockChannel).then(|| self.timeouts.reap_after()),
+                    ),
+                    // A ping can name any channel, even one on which this user may not publish.
+                    ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
+                }
+            }
+            // The acquire is not told here: the hold decides whether the contender's grant counts.
+            Output::Granted => {
+                self.joined = Some(now);
+                if std::mem::take(&mut self.is_waiting_reader) {
+                    commands.drop_response(names.waiting_readers());
+                }
+            }
+            Output::Queued { ahead } => {
+                self.is_queued = true;
+                self.request.tell_place(ahead, self.request.is_undecided(now));
+            }
+            Output::Unqueued => {
+                self.joined = Some(now);
+                self.request.unqueue();
+            }
+            Output::MetLine(line) => self.request.notify(RequestEvent::MetLine(line)),
+            Output::MetCrowd(crowd) => self.request.notify(RequestEvent::MetCrowd(crowd)),
+            Output::Leave => {
+                self.leave(is_silent, commands);
+                self.marks_turn |= self.contender.gives_turn();
+            }
+            Output::BackOff { until } => {
+                let until = self.epoch.checked_add(until).unwrap_or(now);
+                self.request.notify(RequestEvent::BackOff(until));
+            }
+            Output::OfferTurn => {
+                let turn = wire::write_event(Event::Turn);
+                commands.offer_turn(names.turn_key(), names.events(), &turn);
+            }
+            Output::Gone => self.request.depart(),
+            Output::Verify { number } => {
+                self.check(number, commands);
+                self.verifying.push_back((number, now));
+            }
+            Output::Verified { number } => self.verified(number),
+            Output::Broken(why) => self.fault = Some(Fault::of_server(why)),
+        }
+    }
+
+    /// Notes that a verification has come back. Earlier ones will not come any more.
+    fn verified(&mut self, number: u32) {
+        if let Some(at) = self.verifying.iter().position(|(sent, _)| *sent == number) {
+            self.verified = self.verifying.drain(..=at).next_back().map(|(_, sent)| sent);
+        }
+    }
+
+    fn join(&mut self, seated: bool, commands: &mut Commands) {
+        // Follow the events from the start in two cases. On a shared connection, further requests may hold through this
+        // membership, so it has to know which other members still wait. And a writer with a seat is about to ping.
+        self.follows_events = seated || self.contender.shared_id().is_some();
+        self.has_seat = seated;
+        self.is_visitor = self.contender.is_visiting();
+        self.has_untold_join = true;
+        self.is_waiting_reader = false;
+        let names = &self.owner.names;
+        // Other members take a connection with this name for a member that is on the lock channel, or about to join
+        // it.
+        if self.contender.shared_id().is_none() {
+            commands.set_name(names.client_name(self.contender.id()));
+        }
+        let channels = self.channels();
+        match self.contender.wants() {
+            // A waiter from the line needs no count with its join: it pings at once, and the ping counts the members.
+            _ if self.phase() == Phase::Waiting => commands.subscribe(&channels),
+            Mode::Exclusive => {
+                commands.join(&channels, names.mode_channel(Mode::Shared), names.line())
+            }
+            Mode::Shared => commands.join_readers(&channels),
+        }
+    }
+
+    /// Removes the name of a connection that is not on the lock channel any more.
+    fn clear_name(&self, commands: &mut Commands) {
+        if self.contender.shared_id().is_none() {
+            commands.clear_name();
+        }
+    }
+
+    /// Tells the other members that this one has left. Only writers need to know when a reader leaves, because readers
+    /// do not wait for each other.
+    fn say_left(&self, id: HolderId, commands: &mut Commands) {
+        let names = &self.owner.names;
+        let farewell = wire::write_event(Event::Left(id));
+        match self.contender.wants() {
+            Mode::Exclusive => commands.say_left(names.events().into(), &farewell),
+            Mode::Shared => commands.say_left(names.mode_channel(Mode::Exclusive), &farewell),
+        }
+    }
+
+    /// Sends a liveness check: a ping as an observer. The pongs come to the channel of this waiter's ticket, or of its block of
+    /// tickets.
+    fn ask_alive_channel(&self, commands: &mut Commands) {
+        if let Some((asked, ticket)) = self.contender.liveness_check() {
+            self.ask_as_observer(asked, Names::ticket_token(ticket), commands);
+        }
+    }
+
+    fn ask_as_observer(&self, asked: Audience, token: u128, commands: &mut Commands) {
+        let names = &self.owner.names;
+        let ping = Ping::new(ReplyTo::Token(token), Asker::Observer, Audience::All);
+        let channel = match asked {
+            Audience::All => names.channel(),
+            Audience::Writers => &names.mode_channel(Mode::Exclusive).to_string(),
+        };
+        commands.ask_members(channel, &wire::write_ping(names, &ping));
+    }
+
+    fn leave(&mut self, is_silent: bool, commands: &mut Commands) {
+        let mut channels = self.channels();
+        channels.extend(self.earlier_mode.map(|mode| self.owner.names.mode_channel(mode)));
+        commands.leave(&channels);
+        self.say_left(if is_silent { HolderId::NOBODY } else { self.id() }, commands);
+        // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off has left its seat too,
+        // and takes it again after its name is cleared.
+        self.clear_name(commands);
+        if self.has_seat && self.contender.phase() == Phase::BackingOff {
+            commands.subscribe(&[self.owner.names.seats()]);
+        }
+        if self.contender.gives_turn() {
+            commands.subscribe(&[self.owner.names.turn()]);
+        }
+    }
+
+    fn line_channels(&self) -> Vec<Name<'_>> {
+        let ticket = self.contender.ticket();
+        ticket.into_iter().flat_map(|ticket| self.owner.names.line_channels(ticket)).collect()
+    }
+
+    /// The channels of a member: the lock channel, the channel of its mode, and the channels for answers to its pings.
+    /// Also the presence channel, and those of the events, the seats, the waiting readers and the line while it needs them.
+    fn channels(&self) -> Vec<Name<'_>> {
+        let names = &self.owner.names;
+        let mode_channel = names.mode_channel(self.contender.wants());
+        let mut channels = Vec::with_capacity(6);
+        channels.extend([names.channel().into(), mode_channel]);
+        channels.extend(self.responses(self.contender.open_pings()));
+        channels.push(self.presence_channel());
+        channels.extend(self.follows_events.then(|| Name::from(names.events())));
+        channels.extend(self.has_seat.then(|| names.seats()));
+        channels.extend(self.is_waiting_reader.then(|| names.waiting_readers()));
+        if self.is_visitor {
+            channels.extend(self.line_channels());
+        }
+        channels
+    }
+
+    fn ask(
+        &mut self,
+        number: u32,
+        exact: bool,
+        subscribe: bool,
+        audience: Audience,
+        now: Instant,
+        commands: &mut Commands,
+    ) {
+        let mut channels = Vec::new();
+        // A member that pings has to hear from then on when others leave.
+        if !std::mem::replace(&mut self.follows_events, true) {
+            channels.push(self.owner.names.events().into());
+        }
+        if audience == Audience::Writers && !std::mem::replace(&mut self.is_waiting_reader, true) {
+            channels.push(self.owner.names.waiting_readers());
+        }
+        if !channels.is_empty() {
+            commands.subscribe(&channels);
+        }
+        if subscribe {
+            commands.open_response(self.response(number));
+        }
+        let names = &self.owner.names;
+        let (id, wants) = (self.contender.id(), self.contender.wants());
+        let reply_to = ReplyTo::Token(self.contender.reply_to(number));
+        let (shared_id, ticket) = (self.contender.shared_id(), self.contender.ticket());
+        let asker = Asker::Member { id, wants, shared_id, ticket };
+        let scans_for_readers = wants == Mode::Shared && self.contender.is_scanning();
+        let is_brief =
+            self.is_visitor || scans_for_readers && self.contender.is_brief(self.time(now));
+        let payload = wire::write_ping(names, &Ping { reply_to, asker, audience, is_brief });
+        let payload = wire::with_client(payload, self.client_id);
+        match audience {
+            Audience::Writers => {
+                let waiting = if self.mutation().is(Mutant::RelyOnHolders) {
+                    names.mode_channel(Mode::Shared)
+                } else {
+                    names.waiting_readers()
+                };
+                commands.ping_writers(number, names, self.response(number), waiting, &payload);
+            }
+            Audience::All if exact => commands.exact_ping(number, names.channel(), &payload),
+            Audience::All => commands.ping(number, names.channel(), &payload),
+        }
+    }
+
+    fn check(&self, number: u32, commands: &mut Commands) {
+        let response = self.response(self.contender.ping_number());
+        commands.check_health(response, &wire::write_health(number));
+    }
+
+    fn pong(&self, answer: Answer, ticket: Option<Ticket>, now: Instant) -> Vec<u8> {
+        let (id, wants) = (self.contender.id(), self.contender.wants());
+        let waits = answer.state == State::Waiting;
+        let ticket = ticket.filter(|_| waits);
+        let shared_id = self.contender.shared_id();
+        let sender = (id, wants, shared_id, ticket);
+        let holder_info =
+            wire::HolderInfo { db: Some(self.database), ..self.request.holder_info(now) };
+        let pong = match self.contender.phase() {
+            Phase::InLine => wire::write_pong_in_line(sender, &holder_info),
+            _ if self.request.hold.is_withheld() => {
+                wire::write_pong_withheld(sender, answer, &holder_info)
+            }
+            _ if self.request.observer.is_gate() => {
+                wire::as_gate(wire::write_pong(sender, answer, &holder_info))
+            }
+            _ => wire::write_pong(sender, answer, &holder_info),
+        };
+        wire::with_client(pong, self.client_id)
+    }
+}
+
+/// An *abandoned* member: a member on a shared connection whose request has ended during a reap scan. It finishes the scan, so
+/// that the requests that wait after it need not start again.
+impl Membership {
+    /// Ends the request, but stays on the lock channel to finish the reap scan. Returns `false`, and does nothing, if no pong is
+    /// missing.
+    pub(super) fn abandon<T: Transport>(&mut self, cx: &mut Context<T>) -> bool {
+        if !self.contender.abandon() {
+            return false;
+        }
+        self.tell(None, hold::Input::Leaves, cx);
+        let mut abandoned = Abandoned::default();
+        // The lock object must not wait for the end of the scan to learn that its entry is gone.
+        if self.request.hold.may_have_entry() {
+            self.ask_alive(cx);
+            abandoned.unreserved_at = Some(cx.stream.timeline.time(cx.now));
+        }
+        self.abandoned = Some(Box::new(abandoned));
+        self.repeat_silence();
+        true
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.abandoned.is_some()
+    }
+
+    /// Tells the ended request that its entry is removed, if the server has answered a command sent at that time or later.
+    fn confirm_abandoned(&mut self, sent: Time) {
+        if let Some(abandoned) = &mut self.abandoned
+            && abandoned.unreserved_at.take_if(|at| *at <= sent).is_some()
+        {
+            self.request.notify(RequestEvent::Departed);
+        }
+    }
+
+    /// Lets a request that has just become the next one know whether members are silent.
+    pub(super) fn repeat_silence(&mut self) {
+        if let Some(abandoned) = &mut self.abandoned
+            && self.contender.suspects_silence()
+        {
+            let silence = [WaitChange::Unanswered, WaitChange::Scanning(true)];
+            abandoned.causes.extend(silence.map(RequestEvent::Waits));
+        }
+    }
+
+    /// Reports why the lock is not granted. An abandoned member keeps the event for the next request.
+    fn report_cause(&mut self, event: RequestEvent) {
+        match &mut self.abandoned {
+            Some(abandoned) => abandoned.causes.push(event),
+            None => self.request.notify(event),
+        }
+    }
+
+    pub(super) fn pass_on_causes(&mut self, next: &Self) {
+        if let Some(abandoned) = &mut self.abandoned {
+            abandoned.causes.drain(..).for_each(|event| next.request.notify(event));
+        }
     }
 }

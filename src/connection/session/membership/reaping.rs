@@ -1,14 +1,22 @@
-//! The commands of a reap scan other than its lists, and their replies: presence checks, notes and `CLIENT KILL`.
+//! The commands of a reap scan, and their replies: presence checks, notes, `CLIENT KILL`, and lists of connections.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::Membership;
-use super::listing::present;
-use super::scan_state::{Presence, Reaping};
+use super::priority::Trigger;
+use super::scan_state::{ListById, Presence, Reaping, Search};
+use crate::base::backoff::Backoff;
 use crate::connection::session::context::Context;
 use crate::connection::session::events::RequestEvent;
-use crate::protocol::wire;
-use crate::protocol::{Input, KnownBy, Mutant, Suspect};
+use crate::connection::session::list_cache::{
+    CachedClientList, ClientListCache, Demand, SharedListCache,
+};
+use crate::protocol::client_list::{ClientList, Listed};
+use crate::protocol::{
+    Asker, Event, Input, KnownBy, MemberId, Mutant, Names, Phase, Ping, Record, Standing, State,
+    Suspect, wire,
+};
 use crate::redis::resp::{Commands, rule};
 use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
@@ -97,5 +105,378 @@ impl Membership {
             _ => None,
         };
         self.request.notify(RequestEvent::Reaped(id));
+    }
+}
+
+/// The two `CLIENT LIST` steps of a reap scan: the first finds the suspects, and the second confirms them before the reap. Both
+/// cover only connections whose ids the waiter knows.
+///
+/// An id is only a hint: ids start again after a restart, and a proxy may have its own. The name on the list decides.
+impl Membership {
+    /// Remembers the id of the connection from which a ping or a pong has come, until its member leaves.
+    pub(in crate::connection::session) fn learn_client(&mut self, input: &Input, payload: &[u8]) {
+        if !matches!(self.phase(), Phase::Joining | Phase::Waiting)
+            || self.mutation().is(Mutant::ForgetClientIds)
+        {
+            return;
+        }
+        let (member, stays) = match input {
+            Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) => (*id, *id != self.id()),
+            Input::Pong { record: Record { id: MemberId::Hex(id), standing, .. }, .. } => {
+                (*id, !matches!(standing, Standing::Queue { state: State::Leaving, .. }))
+            }
+            Input::Event(Event::Left(id)) => (*id, false),
+            _ => return,
+        };
+        match wire::read_client(payload) {
+            Some(client) if stays => self.clients.insert(member, client),
+            _ => self.clients.remove(&member),
+        };
+    }
+
+    pub(super) fn list_members(&mut self, now: Instant, commands: &mut Commands) {
+        let on_trial = self.contender.suspects_on_trial();
+        let reaping = self.reaping();
+        reaping.list = reaping.list.wrapping_add(1);
+        (reaping.search.has_news, reaping.search.relists_since) = (false, None);
+        let (number, found) = (reaping.list, reaping.search.found.clone());
+        if !commands.can_list_by_id() {
+            self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
+        }
+        match (on_trial, self.lacks_ids()) {
+            (Some(suspects), _) if suspects.is_empty() => {
+                self.confirm(number, Vec::new(), commands)
+            }
+            (Some(suspects), false) => {
+                self.list_by_id(number, suspects.iter().map(|one| one.client).collect(), commands);
+            }
+            (None, false) => {
+                let found = found.iter().map(|one| one.suspect.client);
+                let clients = found.chain(self.clients.values().copied()).chain(self.client_id);
+                self.list_by_id(number, clients.collect(), commands);
+            }
+            (Some(_), true) => {
+                self.reaping().search.relists_since = Some(now);
+                self.demand_full_list(now);
+            }
+            (None, true) => self.confirm(number, found, commands),
+        }
+    }
+
+    fn list_by_id(&mut self, number: u32, mut clients: Vec<u64>, commands: &mut Commands) {
+        if clients.is_empty() {
+            return self.confirm(number, Vec::new(), commands);
+        }
+        clients.sort_unstable();
+        clients.dedup();
+        commands.list_clients_by_id(&clients);
+        self.reaping().lists.push_back(ListById { number, clients });
+    }
+
+    /// Completes a list with a count of its connections' presence channels. The reply comes after all pongs that the server has
+    /// by then, so a member that has answered in time does not look silent.
+    pub(super) fn confirm(&mut self, number: u32, list: Vec<Listed>, commands: &mut Commands) {
+        commands.after_messages();
+        self.count_presence(&list, commands);
+        self.reaping().counts.push_back(Presence::Listed(number, list));
+    }
+
+    /// Handles the reply to a list by id.
+    pub(super) fn listed<T: Transport>(
+        &mut self,
+        reply: Result<String, String>,
+        cx: &mut Context<T>,
+    ) -> Option<Input> {
+        let ListById { number, clients } = self.reaping().lists.pop_front()?;
+        let Ok(text) = reply.inspect_err(|words| self.report_refusal(rule::LIST, words)) else {
+            return self.end_list(number, None);
+        };
+        if text.lines().count() > clients.len() {
+            // The server ignores the ids, so each such list would be a full one.
+            self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
+        }
+        let list = ClientList::read(&text);
+        if let Some(account) = list.account_of(&self.connection_name()) {
+            self.reaping().account = Some(account.clone());
+        }
+        let members = self.others_in(&list);
+        self.clients.retain(|_, client| {
+            clients.binary_search(client).is_err()
+                || members.iter().any(|one| one.suspect.client == *client)
+        });
+        if !members.iter().any(|one| one.suspect.is_shared()) {
+            return self.end_list(number, Some(members));
+        }
+        self.send(Priority::Urgent, cx, |commands| self.count_presence(&members, commands));
+        self.reaping().counts.push_back(Presence::Listed(number, members));
+        None
+    }
+
+    /// Handles a server that does not know `CLIENT LIST ID`. The scan begins again, with the list cache.
+    pub(super) fn not_listed_by_id(&mut self) -> Option<Input> {
+        self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
+        let ListById { number, .. } = self.reaping().lists.pop_front()?;
+        let search = &mut self.reaping().search;
+        search.has_news |= !search.found.is_empty();
+        self.end_list(number, Some(Vec::new()))
+    }
+
+    fn end_list(&mut self, number: u32, list: Option<Vec<Listed>>) -> Option<Input> {
+        // Take the reservation times from the ids on the list. Claims alone may miss a silent holder: a claim reads only some
+        // entries, and not every join comes with a claim.
+        let times = list.iter().flatten().filter_map(|one| self.time_in(one.suspect.id()?));
+        if let Some(longest) = times.max() {
+            self.meet(longest);
+        }
+        let reaping = self.reaping();
+        if number != reaping.list {
+            return None;
+        }
+        let alike =
+            list.iter().flatten().filter(|one| reaping.account.as_ref() == Some(&one.account));
+        reaping.with_same_keys = alike.map(|one| one.suspect.client).collect();
+        Some(Input::Listed(list.map(|list| list.iter().map(|one| one.suspect).collect())))
+    }
+
+    /// The other members of this lock on a list, and the other shared connections.
+    fn others_in(&self, list: &ClientList) -> Vec<Listed> {
+        let mut candidates = list.candidates(&self.owner.names);
+        candidates.retain(|one| one.suspect.id() != Some(self.connection_id()));
+        candidates
+    }
+
+    /// Counts the presence channels of the listed connections that have one. This connection's channel is added last, so that the
+    /// command is never empty.
+    fn count_presence(&self, list: &[Listed], commands: &mut Commands) {
+        let with_presence = list.iter().map(|one| one.suspect).filter(|one| one.has_presence());
+        let ids = with_presence.filter_map(|one| one.id()).chain([self.connection_id()]);
+        commands.which(&ids.map(|id| self.owner.names.token_channel(id)).collect::<Vec<_>>());
+    }
+
+    fn connection_name(&self) -> String {
+        match self.contender.shared_id() {
+            Some(id) => Names::library_connection_name(id).to_string(),
+            None => self.owner.names.client_name(self.id()).to_string(),
+        }
+    }
+}
+
+/// Removes those from a list that [`Membership::count_presence`] has found absent.
+pub(super) fn present(mut list: Vec<Listed>, followed: &[bool]) -> Vec<Listed> {
+    let mut followed = followed.iter();
+    list.retain(|one| !one.suspect.has_presence() || followed.next() == Some(&true));
+    list
+}
+
+/// How long to wait for the next full list after one that showed no new member. The wait grows, because a subscriber without a
+/// member's name is never found, and would otherwise cost the server lists all the time.
+const AFTER_MISS: Backoff = Backoff::from_millis(1_000, 16_000);
+/// Up to this many shared connections go straight on a scan's first list, without a sweep (see `sweeps.rs`). That saves a short
+/// attempt a second scan.
+const FEW_SHARED: usize = 8;
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// When a full list serves as a scan's second list, up to this much time for fetching it does not count towards its age.
+const DELIVERY: Duration = Duration::from_secs(1);
+
+/// A waiter looks in the list cache for members whose ids it does not know.
+///
+/// The waiter polls for a new full list, so no connection has to wake another. An old full list can delay a reap, but cannot
+/// cause a wrong one, because the scan lists each suspect again before it reaps.
+impl Membership {
+    pub(in crate::connection::session) fn set_list_cache(
+        &mut self,
+        list_cache: Arc<dyn SharedListCache>,
+    ) {
+        self.list_cache = Some(list_cache);
+    }
+
+    fn with_list_cache<R: Default>(&self, access: impl FnOnce(&mut ClientListCache) -> R) -> R {
+        self.list_cache.as_ref().map(|list_cache| list_cache.with(access)).unwrap_or_default()
+    }
+
+    fn lacks_ids(&self) -> bool {
+        self.with_list_cache(|list_cache| list_cache.lacks_ids)
+    }
+
+    pub(in crate::connection::session) fn take_demand(&mut self) -> Option<Demand> {
+        self.reaping.as_mut()?.search.demand.take()
+    }
+
+    /// Whether the scan has to begin again, with the members that were found since its first list.
+    pub(super) fn take_news(&mut self) -> bool {
+        self.reaping.as_mut().is_some_and(|reaping| std::mem::take(&mut reaping.search.has_news))
+    }
+
+    pub(in crate::connection::session) fn next_look(&self) -> Option<Instant> {
+        self.reaping.as_ref()?.search.next_look
+    }
+
+    /// Looks whether the demanded full list has come, if it is time for that.
+    pub(in crate::connection::session) fn look_for_cached_list<T: Transport>(
+        &mut self,
+        cx: &mut Context<T>,
+    ) {
+        if self.next_look().is_none_or(|at| cx.now < at) {
+            return;
+        }
+        let mut commands = cx.stream.commands(&self.owner.names);
+        let search = &mut self.reaping().search;
+        search.next_look = None;
+        match search.relists_since {
+            Some(since) => self.relist(since, cx.now, &mut commands),
+            None => self.find_members(cx.now, &mut commands),
+        }
+        cx.stream.queue_as(Priority::Urgent, &mut commands, cx.now, &self.owner);
+        cx.stream.keep(commands);
+        self.carry_out(Trigger::Other, cx);
+    }
+
+    pub(super) fn find_members(&mut self, now: Instant, commands: &mut Commands) {
+        if self.awaits_sweep(now) {
+            return;
+        }
+        let demanded_at = self.reaping().search.waits_since;
+        if let Some(cached_list) = self.next_cached_list(now) {
+            if demanded_at.is_some_and(|at| at <= cached_list.asked_at()) {
+                let search = &mut self.reaping().search;
+                search.next_demand = Some(now + search.gap.get_or_insert(AFTER_MISS).advance());
+            }
+            let list = self.others_of(&cached_list);
+            if list.iter().filter(|one| one.suspect.is_shared()).count() > FEW_SHARED {
+                return self.sweep(list, now, commands);
+            }
+            self.reaping().search.refused_sweep = None;
+            self.found(list);
+        }
+        let search = &self.reaping().search;
+        if !search.has_news
+            && search.next_demand.is_none_or(|at| at <= now)
+            && self.is_list_due(now)
+        {
+            self.demand_full_list(now);
+        }
+    }
+
+    fn is_list_due(&self, now: Instant) -> bool {
+        let own = self.epoch + self.contender.full_list_at();
+        own <= now || self.with_list_cache(|list_cache| list_cache.plan_fetch(own) <= now)
+    }
+
+    /// Begins the search anew, because a scan has begun or ended.
+    pub(super) fn reset_search(&mut self) {
+        self.reaping().search = Search::default();
+        if self.contender.is_resolved() || self.phase() == Phase::Held {
+            self.with_list_cache(|list_cache| list_cache.planned_at = None);
+        }
+    }
+
+    /// Whether a sweep is under way, or still held back by the rate limit.
+    fn awaits_sweep(&mut self, now: Instant) -> bool {
+        let refused_at = self.reaping().search.refused_sweep;
+        refused_at.is_some_and(|at| {
+            !self.with_list_cache(|list_cache| list_cache.sweeps.is_worth_a_try(at, now))
+        }) || self.reaping().counts.iter().any(|count| matches!(count, Presence::Found(_)))
+    }
+
+    fn sweep(&mut self, mut list: Vec<Listed>, now: Instant, commands: &mut Commands) {
+        let refusal = self.with_list_cache(|list_cache| list_cache.sweeps.book(list.len(), now));
+        let search = &mut self.reaping().search;
+        search.refused_sweep = None;
+        if let Some((revision, finds)) = refusal {
+            list.retain(|one| {
+                !one.suspect.is_shared()
+                    || finds.contains(&one.suspect)
+                    || search.found.contains(one)
+            });
+            // Only a part of the full list is counted. Mark the list as unread, so that the rest is swept later.
+            (search.refused_sweep, search.cached_list) = (Some(revision), 0);
+        }
+        self.count_presence(&list, commands);
+        self.reaping().counts.push_back(Presence::Found(list));
+    }
+
+    pub(super) fn found(&mut self, list: Vec<Listed>) {
+        self.with_list_cache(|list_cache| {
+            list.iter().for_each(|one| list_cache.sweeps.note_find(one.suspect))
+        });
+        let uses_ids = !self.lacks_ids();
+        let search = &mut self.reaping.get_or_insert_default().search;
+        let is_known = |one: &Listed| {
+            search.found.contains(one)
+                || uses_ids && self.clients.values().any(|client| *client == one.suspect.client)
+        };
+        if !list.iter().all(is_known) {
+            (search.has_news, search.gap, search.next_demand) = (true, None, None);
+        }
+        search.found = list;
+    }
+
+    /// Makes a scan's second list on a server that cannot list by id. That takes a full list that was asked for at `since` or
+    /// later, when the suspects' time to answer was over.
+    fn relist(&mut self, since: Instant, now: Instant, commands: &mut Commands) {
+        let (name, number) = (self.connection_name(), self.reaping().list);
+        let counts = |cached_list: &Arc<CachedClientList>| {
+            cached_list.asked_at() >= since
+                && (cached_list.list.is_err() || cached_list.is_from_server_of(&name))
+        };
+        let Some(cached_list) = self.next_cached_list(now).filter(counts) else {
+            return self.demand_full_list(now);
+        };
+        let mut list = self.others_of(&cached_list);
+        let search = &mut self.reaping().search;
+        search.found.retain(|one| list.contains(one));
+        // Mark the full list as unread, because the next scan may need its other members.
+        (search.relists_since, search.cached_list) = (None, 0);
+        let suspects = self.contender.suspects_on_trial().unwrap_or_default();
+        list.retain(|one| suspects.contains(&one.suspect));
+        self.confirm(number, list, commands);
+        self.feed(now, Input::ListAsked(self.time(now.min(cached_list.asked_at() + DELIVERY))));
+    }
+
+    fn others_of(&self, cached_list: &CachedClientList) -> Vec<Listed> {
+        cached_list.list.as_ref().map(|list| self.others_in(list)).unwrap_or_default()
+    }
+
+    fn demand_full_list(&mut self, now: Instant) {
+        let name = self.connection_name();
+        let search = &mut self.reaping().search;
+        search.waits_since.get_or_insert(now);
+        search.next_look = Some(now + LOOK_EVERY);
+        search.demand = Some(Demand { name });
+    }
+
+    /// Returns the latest full list, if this waiter has not read it yet.
+    fn next_cached_list(&mut self, now: Instant) -> Option<Arc<CachedClientList>> {
+        let cached_list = self.with_list_cache(|list_cache| list_cache.latest(now))?;
+        if std::mem::replace(&mut self.reaping().search.cached_list, cached_list.number)
+            == cached_list.number
+        {
+            return None;
+        }
+        if let Err(words) = &cached_list.list {
+            self.report_refusal(rule::LIST, words);
+        }
+        let name = self.connection_name();
+        let reaping = self.reaping();
+        reaping.account = reaping.account.take().or_else(|| cached_list.own_account(&name));
+        reaping.search.next_look = None;
+        if let Some(since) = reaping.search.waits_since.take() {
+            let is_astray =
+                since <= cached_list.asked_at() && !cached_list.is_from_server_of(&name);
+            if is_astray && !self.mutation().is(Mutant::AnyServersList) {
+                self.with_list_cache(|list_cache| list_cache.unreachable_at = Some(now));
+            }
+            self.discount_wait(since, now);
+        }
+        Some(cached_list)
+    }
+
+    /// Gives a short attempt back the time that it has waited for the list cache. Otherwise a TLS handshake or a distant server
+    /// could use up every attempt before it leaves a note. This happens twice at most, because a scan needs no more full lists.
+    fn discount_wait(&mut self, since: Instant, now: Instant) {
+        if self.reaping().discounts < 2 {
+            self.reaping().discounts += 1;
+            self.joined = self.joined.map(|at| at + now.saturating_duration_since(since.max(at)));
+        }
     }
 }
