@@ -49,7 +49,7 @@ fn a_newcomer_passes_a_stopped_waiter_that_is_served_later() {
     assert!(wait_until(LONG, || queue.server.members("jobs") == 3));
     queue.holder.expect("release", "released");
     let took = next.await_line("got x", LONG);
-    assert!(took < at_most(ms(5_000)), "{took:?}");
+    assert!(took < at_most(REAPED), "{took:?}");
     queue.waiters[0].cont();
     assert!(queue.waiters[0].is_silent(ms(300)), "granted twice");
     next.expect("r", "released");
