@@ -85,7 +85,7 @@ need_semver_checks() {
 
 # The sources whose Rust API this version has to offer. Set it to each release, and to each incompatible change that the
 # change log lists (docs/compatibility.md).
-export RUST_API=d6661266
+export RUST_API=10f0ca6e
 
 rust_api() {
     local dir=$PACKING/rust-api
