@@ -9,7 +9,8 @@ use std::collections::VecDeque;
 use super::Time;
 use super::mutant::{Mutant, Mutation};
 
-/// This bit is set in the number of a verification, to tell its message from that of a health check.
+/// Set in the number of a verification: a message to itself by which a holder checks its lock at the program's request. The bit
+/// tells that message from a health check, which has the same form.
 pub(super) const VERIFIES: u32 = 1 << 31;
 
 /// The latest time at which one connection certainly worked. Report answers and pongs in the order in which they are read, and
@@ -60,7 +61,7 @@ impl Confirmation {
         self.has_dropped_pong
     }
 
-    /// Treats the connection as reapable. Call this if even a fresh answer of the server came too late to rule that out.
+    /// Assumes that a waiter is reaping the connection. Call this if even a new request was answered too late.
     pub fn give_up(&mut self) {
         self.is_reapable = true;
     }
@@ -103,8 +104,8 @@ impl Confirmation {
         self.unjudged = Some(self.unjudged.map_or(pong.due, |due| due.min(pong.due)));
     }
 
-    /// Marks the connection as reapable if a pong is too late. `now` has to be from after the read, because the process may have
-    /// stood still in the middle of it.
+    /// Marks the connection as reapable if a pong is too late. Take `now` after reading the socket, because the process may have
+    /// been stopped during that read.
     pub fn judge(&mut self, now: Time) {
         let mut due = self.pongs.iter().map(|pong| pong.due).chain(self.unjudged.take());
         self.is_reapable |= due.any(|due| due <= now);

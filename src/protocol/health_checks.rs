@@ -56,8 +56,8 @@ impl HealthChecks {
         self.timeouts = timeouts;
     }
 
-    /// Starts or stops the health checks. With a session timeout waiters check too: only a recent
-    /// answer shows that a ping is recent.
+    /// Starts or stops the health checks. With a session timeout, waiters send them too. A ping's age is estimated from the
+    /// server's last answer before it, so without recent answers a new ping would look old, and its pong too late.
     pub fn set_stake(&mut self, stake: Stake, confirmation: &mut Confirmation) {
         self.stake = stake;
         let checks = stake == Stake::Hold || stake == Stake::Place && self.timeouts.is_session();

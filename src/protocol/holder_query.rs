@@ -1,11 +1,11 @@
-//! An observer's ping that only holders need to answer. The token of its response channel marks it, so members of earlier
-//! versions answer it like any other.
+//! An observer's ping that only holders need to answer. Only the name of its response channel tells it from other pings, so
+//! members of earlier versions answer it like any other.
 
 use super::id::HolderId;
 
 /// The highest 56 bits of a query's token. No other ping has this value there, because its token begins with the time.
 const MARK: u128 = 1 << 7;
-/// Of many readers, at least this many are expected to answer.
+/// If many readers hold, only a random sample answers. On average the sample has at least this many readers.
 const SAMPLE: u64 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

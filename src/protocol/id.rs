@@ -17,8 +17,8 @@ use super::name::{Name, hex};
 pub struct HolderId(pub u128);
 
 impl HolderId {
-    /// The id that a member puts in its `left` event if it has to stay in the others' rosters. No member has this id, and it
-    /// sorts before all others. So the event only makes waiters count or ping sooner, also those of earlier releases.
+    /// The id that a leaving member puts in its `left` event if waiters must not take the lock without a new ping and key check.
+    /// No member has this id, so none is taken off a roster. It sorts first, so waiters see a change ahead and count sooner.
     ///
     /// cbindgen:ignore
     pub const NOBODY: Self = Self(0);

@@ -88,8 +88,7 @@ pub enum Asker {
 pub struct Answer {
     /// The state of this member.
     pub state: State,
-    /// The mode that this member holds, or held until now. With `None` foreign members read
-    /// `pending`.
+    /// The mode that this member holds, or held until now. `None` is written as `"mode":"pending"`.
     pub holds: Option<Mode>,
     /// Whether a foreign member has to give way to this member. With `None` the field is left out.
     pub elected: Option<bool>,
@@ -150,7 +149,7 @@ pub enum Event {
 pub struct Call {
     /// Nobody is called if so many seats are taken.
     pub seats: u32,
-    /// The most waiters to call. None after the caller's own ticket is called. With 0 the reply only names the first waiter.
+    /// The most waiters to call. The call stops at the caller's own ticket. With 0 the reply only names the first waiter.
     pub count: u32,
     /// What the caller has just done.
     pub cause: Cause,
@@ -167,8 +166,8 @@ pub enum Cause {
     /// The caller has given up in the line. If the waiter with the previous ticket is still there, no call was meant for the
     /// caller, and nobody is called.
     GaveUp,
-    /// The caller has moved from the line to a seat. If no seat is free, the first waiter is sent [`Come::after`] in advance: the
-    /// member that frees the next seat may not know the caller's id by then.
+    /// The caller has moved from the line to a seat. If no seat is free, the first waiter is told [`Come::after`] in advance. A
+    /// later call may come from a member that does not know this caller's id, and the waiter could then overtake the caller.
     Joined,
     /// Anything else.
     Other,
@@ -176,7 +175,8 @@ pub enum Cause {
 
 /// cbindgen:ignore
 impl Cause {
-    /// So many waiters may enter an empty line before one of them has called.
+    /// The longest line in which a waiter that enters still causes a call. It is above 1, because several waiters may enter an
+    /// empty line before any of their calls arrives.
     pub const NEW_LINE: u64 = 4;
 }
 
@@ -250,6 +250,6 @@ pub enum Count {
         /// The result of `PUBSUB NUMSUB`, a moment later: the subscribers of the lock channel.
         members: u64,
     },
-    /// The ping was sent in its exact form, but the count cannot be right.
+    /// The ping was published and counted in one step, but the server's count is impossible.
     Unknown,
 }

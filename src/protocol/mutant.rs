@@ -15,7 +15,7 @@ pub enum Mutant {
     AskOnlyWhenFewer,
     /// Never checks whether the members ahead still answer.
     NeverRecheck,
-    /// Uses the late acknowledgement of an earlier ping for the latest one.
+    /// Takes the late count of an earlier ping's receivers for that of the latest ping.
     TakeOldCount,
     /// Expects as many answers as `PUBSUB NUMSUB` counts, and not as many as clients received the ping.
     ExpectMembers,
@@ -47,7 +47,7 @@ pub enum Mutant {
     JumpLine,
     /// Keeps a ticket that calls never reach, because it is of another counter.
     IgnoreCounter,
-    /// Takes another ticket without a call, although one to the former ticket may be on its way.
+    /// Changes its ticket without sending a call, so a call to its former ticket is lost.
     MoveUnseen,
     /// Reports a grant without a key check at the join.
     NoLookAtJoin,
@@ -75,9 +75,9 @@ pub enum Mutant {
     SendPeriodOnce,
     /// Keeps a fencing token that it has drawn before it had to wait for a reservation.
     KeepEarlyToken,
-    /// Waits for the answers on a silent connection until the deadline.
+    /// Waits on a silent connection until the deadline, and does not open a new one to renew the reservation.
     NeverReplace,
-    /// Keeps a grant that waits for a reservation, although its holder has returned.
+    /// Keeps a grant that another hold's reservation blocks, although the owner of that reservation has returned.
     IgnoreReturn,
     /// Accepts the result of a claim even if the script assumed the wrong term (one server's time as the master).
     TermUnchecked,
@@ -85,7 +85,7 @@ pub enum Mutant {
     UptimeIsAge,
     /// Assumes that a node of a cluster has been a master since it started, although it has stood for election.
     ElectionForgotten,
-    /// Assumes that a server has been the master without a break when the sentinels choose it a second time.
+    /// Ignores the sentinels' epoch, so a server that becomes the master a second time seems to have been it without a break.
     TermWithoutEpoch,
     /// Trusts the sentinels about how long a server has been the master, although the server has restarted since.
     RestartKeepsAge,
@@ -137,7 +137,7 @@ pub enum Mutant {
     KeepReapableConnection,
     /// Closes the connection at the loss, and not after the grace.
     CloseAtLoss,
-    /// Gives up the lock after the process stood still, although nobody has asked.
+    /// Gives up the lock after the process was stopped past its deadline, although no ping has come and so nobody is reaping it.
     NoReprieve,
     /// Reaps after the waiter's own `unavailable`, whatever the member announces.
     IgnoreAnnouncement,
@@ -149,7 +149,7 @@ pub enum Mutant {
     NeverNote,
     /// Fails a try at a crowded lock as soon as the lock channel has a subscriber, without asking whether that one holds.
     RefuseByCount,
-    /// Does not remove the note about itself.
+    /// Does not remove the note that calls it silent, although it is alive.
     KeepNote,
     /// Leaves the reap scan to the waiters ahead, even if the acquire ends before its own turn.
     ScanOnlyInTurn,
@@ -159,13 +159,13 @@ pub enum Mutant {
     EveryReaderScans,
     /// Leaves the scan to any other reader, even to one that is about to give up.
     RelyOnAnyScan,
-    /// Calls only one waiter for a seat that it gives up before it has heard all members.
+    /// Calls one waiter, and not two, when it gives up its seat too soon to get the lock or to reap.
     WasteSeats,
     /// Never visits the lock channel from the line.
     NeverVisit,
     /// Ends a reap scan with its acquire, although the next acquires on the shared connection have too little time for their own.
     LeaveScanUnfinished,
-    /// Leaves the scan to readers that hold the lock.
+    /// Counts readers that hold as waiting readers, and so leaves the reap scan to them.
     RelyOnHolders,
     /// Fetches a full list at the first late answer, however much time the acquire has.
     ListAtOnce,
@@ -181,27 +181,27 @@ pub enum Mutant {
     AnyServersList,
     /// Sends all commands of a shared connection at once.
     SendWithoutWindow,
-    /// Lets pongs and health checks wait in the send queue like polls.
+    /// Gives pongs and health checks no priority in the send queue.
     NoPriorities,
     /// Lets a pong pass the earlier commands of its own lock.
     OvertakeOwnCommands,
     /// With RESP2, spends separate round trips on each lock, and does not send the commands of several locks together.
     NoWaves,
-    /// With RESP2, leaves the line before the next waiter knows whom it follows.
+    /// With RESP2, leaves the line without telling its id to the next waiter, which may then overtake it.
     SuccessorUntold,
     /// Takes a leave that the server has refused for done.
     IgnoreRefusedLeave,
     /// Ends a shared connection because the server has refused the leave of one lock.
     CloseAtRefusedLeave,
-    /// Doubts all nodes of a cluster when one has failed.
+    /// Treats all nodes of a cluster as possibly failed when one has failed.
     DoubtAllNodes,
-    /// Follows a redirect to a master that the map of the slots lacks.
+    /// Follows a redirect to an unknown master without waiting for a new map of the cluster's slots.
     RedirectKeepsMap,
     /// Counts a sentinel's vote only if it writes the master's address exactly as the sentinel that the client follows.
     VotesBySpelling,
-    /// Lets a sentinel confirm its master only if DNS answers.
+    /// Does not accept a sentinel's word that the master is unchanged while DNS does not answer.
     ConfirmOnlyByDns,
-    /// Lets a sentinel confirm the open connections although a new process has the master's name.
+    /// Keeps the open connections when a sentinel names the same master, although another server process has that name by now.
     ConfirmAnyProcess,
 }
 

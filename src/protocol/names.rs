@@ -29,15 +29,15 @@ const TURN: &str = "lock-turn";
 
 pub(super) const SHARED_PREFIX: &str = "portalock-";
 
-/// The channels of the line, the readers, the writers and the tickets have the form of response
-/// channels. No ping uses these tokens, because the token of a ping begins with the time.
+/// The channels of the line, the readers, the writers and the tickets are named like response channels: they end in a 128-bit
+/// number, the token. No ping uses these small tokens, because the token of a ping begins with the time.
 const LINE_TOKEN: u128 = 1;
 const READERS_TOKEN: u128 = 2;
 const WRITERS_TOKEN: u128 = 3;
 const TURN_TOKEN: u128 = 4;
 const TICKET_TOKENS: u128 = 1 << 64;
-/// The token of a ticket block of level 5, which does not exist. So no waiter uses it, and no release accepts its channel as the
-/// name of a lock.
+/// This token lies in the range of the tickets, so that earlier releases also refuse its channel as the name of a lock. No waiter
+/// in the line uses it: it stands for a block of level 5, and blocks have only the levels 0 to 4.
 const WAITING_READERS_TOKEN: u128 = TICKET_TOKENS | 5 << 56;
 
 /// The reason why a string cannot be the name of a lock.
@@ -170,20 +170,20 @@ impl Names {
         Self { has_expiring_counter: true, ..self }
     }
 
-    /// Makes the lock a part of a semaphore with reservations.
+    /// Marks the lock as an inner lock of a semaphore with reservations. See [`size`](Self::size).
     #[must_use]
     pub fn with_size(self, size: &Arc<Self>) -> Self {
         Self { size: Some(size.clone()), ..self }
     }
 
-    /// Makes the lock a part of the same semaphore as another one.
+    /// Marks the lock as an inner lock of the same semaphore as `other`.
     #[must_use]
     pub fn with_size_of(self, other: &Self) -> Self {
         Self { size: other.size.clone(), ..self }
     }
 
-    /// If this lock is a part of a semaphore with reservations, returns the lock that all holders of the semaphore hold as
-    /// readers. That lock lets a member of one part learn the reservation times of the members of all parts.
+    /// For an inner lock of a semaphore with reservations, returns the lock that all holders of the semaphore hold as readers.
+    /// All holders meet there, whichever slot they have, and so learn how long each other's reservations live.
     pub fn size(&self) -> Option<&Self> {
         self.size.as_deref()
     }
@@ -272,8 +272,8 @@ impl Names {
         self.token_channel(Self::ticket_token(ticket))
     }
 
-    /// Returns the channel of the seats: of the writers that wait on the lock channel, or hold after
-    /// they have waited. No waiter has the ticket 0.
+    /// Returns the channel whose subscribers are the writers with a seat. It is named like the channel of ticket 0, which no
+    /// waiter has.
     pub fn seats(&self) -> Name<'_> {
         self.token_channel(TICKET_TOKENS)
     }

@@ -41,7 +41,7 @@ pub(super) struct Open {
     pub(super) members: u64,
     /// The members that have answered, sorted.
     pub(super) answered: Vec<MemberId>,
-    /// The members that have sent `left` since the echo, sorted. The count may fall by these.
+    /// The members that have sent `left` since the ping came back, sorted. A later count may be lower by this many members.
     pub(super) left: Vec<MemberId>,
 }
 
@@ -59,7 +59,7 @@ impl Open {
     pub(super) fn heard(&mut self, now: Time, id: MemberId) {
         if let Err(at) = self.answered.binary_search(&id) {
             self.answered.insert(at, id);
-            // While answers still come, a channel with many members needs no second ping.
+            // Each answer restarts the wait, so that the ping is not repeated while many members are still answering.
             self.at = now;
         }
     }

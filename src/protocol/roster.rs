@@ -1,4 +1,4 @@
-//! What one member knows of the others, in the order of the server's stream.
+//! What one member knows of the others. Their messages update it in the order in which the server delivers them.
 
 use super::id::MemberId;
 use super::message::{ForeignStanding, Mode, Standing, State};
@@ -76,9 +76,8 @@ impl Roster {
         self.entries.iter().filter(|(_, standing)| !reads(standing)).count()
     }
 
-    /// Records a member. The state of a queue member changes only from waiting to held, because
-    /// each acquire has its own id. So a record that says less than the known one is older, and is
-    /// ignored.
+    /// Records a member. A portalock member only ever changes from waiting to held, because each acquire has its own id. So a
+    /// message about a member that is known to hold brings nothing newer, and is ignored.
     pub(super) fn note(&mut self, id: MemberId, standing: Standing) {
         match self.entries.binary_search_by(|(known, _)| known.cmp(&id)) {
             Ok(at) if is_held(&self.entries[at].1) => {}

@@ -47,7 +47,8 @@ impl Shape {
         shapes.into_iter().max_by_key(|shape| (shape.slots(), matches!(shape, Self::Places(_))))
     }
 
-    /// Concludes the shape from the locks that are in use: the greatest size, the slots below `slots`, and the plain lock.
+    /// Works out the shape from the inner locks that are in use. `size` is the greatest [`Role::Size`] among them, `slots` is the
+    /// highest slot's number plus 1, and `has_plain` says whether the plain lock is among them.
     pub fn in_use(size: Option<Self>, slots: u32, has_plain: bool) -> Self {
         match size {
             Some(Self::Places(places)) => Self::Places(places.max(slots)),
@@ -66,7 +67,7 @@ impl Shape {
         }
     }
 
-    /// Returns the [`Role::Size`] of this shape. A job with a single place has none, because users see it as a plain lock.
+    /// Returns the lock whose name tells the number of slots. A job with a single place has none: users see it as a plain lock.
     pub fn size(self) -> Option<Role> {
         (!matches!(self, Self::Lock | Self::Places(1))).then_some(Role::Size(self))
     }

@@ -104,7 +104,8 @@ const FIELD_AT: u32 = 44;
 const MARK: u128 = 0xe;
 const EXPONENT: u128 = 0x7;
 const DIGITS: u128 = 0x1fff;
-/// A value up to this would also fit with the next lower exponent. Only `announce_unreserved_in` leaves that room unused.
+/// An ordinary announcement uses the lowest exponent that fits, so with an exponent above 0 its digits exceed this value. Digits
+/// up to this value therefore mark an id from `announce_unreserved_in`.
 const FEW_DIGITS: u128 = DIGITS / 10;
 
 /// Returns the silence that the member or shared connection with this id announces.

@@ -241,8 +241,8 @@ pub fn as_gate(mut pong: Vec<u8>) -> Vec<u8> {
     [&pong, &br#","gate":true}"#[..]].concat()
 }
 
-/// Tells whether the sender of an answer still waits, although it holds as far as other members are concerned. It is
-/// [withheld](write_pong_withheld), or it only holds a [gate](as_gate).
+/// Tells whether the sender of an answer still waits, although it holds as far as other members are concerned. Its grant is
+/// [withheld](write_pong_withheld), or it holds only a semaphore's [gate](as_gate) and has no permit yet.
 pub fn is_still_waiting(payload: &[u8]) -> bool {
     let fields = object(payload).unwrap_or_default();
     ["withheld", "gate"].iter().any(|key| fields.get(*key) == Some(&Value::Bool(true)))
@@ -318,7 +318,7 @@ pub fn write_health(number: u32) -> Vec<u8> {
     [HEALTH, itoa::Buffer::new().format(number).as_bytes(), b"}"].concat()
 }
 
-/// Reads the message of a health check. Only its sender reads it, so it has the form of [`write_health`].
+/// Reads the number of a health check. Only the sender reads that message, so only the exact bytes of [`write_health`] count.
 pub fn read_health(payload: &[u8]) -> Option<u32> {
     let digits = payload.strip_prefix(HEALTH)?.strip_suffix(b"}")?;
     let number = std::str::from_utf8(digits).ok()?.parse().ok()?;

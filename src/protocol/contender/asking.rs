@@ -39,8 +39,8 @@ impl Contender {
         )
     }
 
-    /// Tells whether the contender has no place yet because the server is slow, and not because a member is silent. A healthy
-    /// server that is far away needs a few round trips, so this is false until `unavailable` has passed.
+    /// Tells whether the contender's place in the queue is unknown because the server is slow, not because a member is silent. A
+    /// healthy server that is far away needs a few round trips, so this is false until `unavailable` has passed.
     pub fn awaits_server(&self, now: Time) -> bool {
         let owes_reply = match &self.stage {
             Stage::Joining { .. } | Stage::BackingOff(Comeback::As(_)) => true,
@@ -56,7 +56,7 @@ impl Contender {
     pub(super) fn run_out(&mut self, now: Time) {
         let Some(waiting) = self.waiting_mut() else { return };
         let Probe::Open(open) = &mut waiting.probe else { return };
-        // A ping counts as delivered even without its echo, once the server has counted the receivers: the echo may be lost.
+        // The echo (the own ping coming back) may be lost. So the server's count of the receivers also proves the delivery.
         if open.is_delivered() {
             waiting.late_since.get_or_insert(now);
             return self.ask_again(now);
@@ -68,15 +68,15 @@ impl Contender {
     }
 
     /// Returns when to ping again early, if only members that have sent `left` are silent. A `left` cannot replace an answer,
-    /// because members that were not counted send one too. The short wait gives their answers a chance to arrive. A visitor does
-    /// not ping early: it wants no grant, and each new ping would put off its reap scan.
+    /// because members that were not counted send one too. The short wait lets the leavers' answers arrive. A waiter on a visit
+    /// from the line does not ping early: it wants no grant, and each new ping would put off its reap scan.
     pub(super) fn due_hurry(&self, waiting: &Waiting, open: &Open) -> Option<Time> {
         let moment = (self.round_trip / 2).min(self.timing.ask_again / 4);
         (waiting.hurries < HURRIES && open.awaits_only_leavers() && !self.line.is_visiting())
             .then(|| open.at.saturating_add(moment))
     }
 
-    /// Pings again to check the members that are ahead, or without those that have left.
+    /// Pings again, either to check that the members ahead are alive, or to stop waiting for answers of members that have left.
     pub(super) fn recheck(&mut self, now: Time) {
         if let Some(waiting) = self.waiting_mut().filter(|waiting| !waiting.is_resolved()) {
             waiting.hurries += 1;
@@ -121,7 +121,8 @@ impl Contender {
         self.stage = Stage::Waiting(Box::new(Waiting::new(now, probe, self.jitter())));
     }
 
-    /// Sends a new ping. From now on, answers to the previous ping only show a reap scan that their senders are alive.
+    /// Sends a new ping. Late answers to the previous ping no longer count towards a grant, but they still save their senders
+    /// from being reaped.
     pub(super) fn ask(&mut self, now: Time) {
         let (number, unavailable) = (self.number + 1, self.timing.unavailable);
         let Some(waiting) = self.waiting_mut() else {
@@ -194,7 +195,7 @@ impl Contender {
             }
             let reads = matches!(record.standing, Standing::Queue { wants: Mode::Shared, .. });
             if reads && open.audience == Audience::Writers {
-                // The count of this ping left out the readers. A reader's answer would stand in for that of a writer.
+                // Only writers were counted for this ping. Counting a reader's answer would hide that a writer has not answered.
                 return;
             }
             open.heard(now, record.id.clone());
@@ -230,8 +231,9 @@ impl Contender {
             Count::Exact(members) => (members, members),
             Count::Beside { members, .. } if trust_members => (members, members),
             Count::Beside { receivers, members } => (receivers, members),
-            // Valkey 9 miscounts while it resizes a table, and each leave and join advances that work. So readers that come
-            // together can repair the count. If each pinged all others instead, the pongs would starve their health checks.
+            // Valkey 9 miscounts subscribers while it resizes their hash table, and each leave and join advances the resizing. So
+            // a reader rejoins, which helps to repair the count. If a crowd of readers pinged all members instead, the flood of
+            // pongs would delay their health checks.
             Count::Unknown if number == 0 && self.wants == Mode::Shared => {
                 return self.back_off(Comeback::As(self.id));
             }
@@ -251,7 +253,8 @@ impl Contender {
         }
         let unclear = members < receivers && !open.is_complete();
         if unclear && precision == Precision::Plain {
-            // There are pattern subscribers, or a member has left between the two commands. Only an exact count can tell.
+            // More clients received the ping than were counted as members: some subscribe by pattern and will never answer, or a
+            // member left between the two commands. Ping again and count in the same step, to learn how many must answer.
             self.precision = Precision::Exact;
             self.ask(now);
         }
@@ -375,8 +378,8 @@ impl Contender {
         }
     }
 
-    /// Compares the roster with a new count, and pings again if a member has gone without a `left`
-    /// event. Otherwise the silent members are still there, and have to be on the list of the reap scan.
+    /// Compares the roster with a new count, and pings again if a member has gone without a `left` event. If none has gone, the
+    /// silent members are still there, so this searches for any that the reap scan has not listed.
     fn compare(&mut self, now: Time, members: u64, audience: Audience) {
         let known = match audience {
             Audience::All => self.roster.len(),
@@ -386,7 +389,8 @@ impl Contender {
             return self.broken("the server counts no subscriber, but this client is subscribed");
         }
         let misses_somebody = self.waiting().is_some_and(|waiting| match &waiting.probe {
-            // A count of another audience was requested for the previous ping, and cannot be compared with this ping's count.
+            // If one count includes the readers and the other does not, they cannot be compared. The new count was then requested
+            // for the previous ping.
             Probe::Open(open) => open.audience == audience && open.misses_somebody(members),
             Probe::Resolved { .. } => members < known as u64 + 1,
         });
@@ -410,16 +414,17 @@ impl Contender {
         else {
             return;
         };
-        // Only a writer with a ticket is certainly ahead of the line. One without may be a newcomer on its way to the end of the
-        // line. A waiter that was called with that newcomer's id would fall behind the waiters that other members call.
+        // A called waiter joins with a higher id than the one recorded here. So record only writers with a ticket. One without
+        // may be a newcomer on its way to the end of the line, and its high id would make the called waiter lose its place.
         if wants == Mode::Exclusive && record.ticket.is_some() {
             self.line.note_member(*id);
         }
         if self.ticket().is_none_or(|own| record.ticket < Some(own)) {
             self.latest_earlier = self.latest_earlier.map(|latest| latest.max(*id));
         }
-        // If a waiter with a far lower ticket has a higher id, the waiters in between have crashed, and the call did not name
-        // that id. The contender then has to rejoin after it. Neighbours may swap places: a rejoin would let a newcomer pass.
+        // A waiter with a far lower ticket can have a higher id if the waiters in between crashed before they passed that id on.
+        // The contender then rejoins with a still higher id, to keep the order. If the tickets are close, it accepts the wrong
+        // order, because a newcomer could pass it during the rejoin.
         let between =
             record.ticket.zip(self.ticket()).map_or(0, |(its, own)| own.0.saturating_sub(its.0));
         let is_far_ahead = between > u64::from(self.timing.seats());
@@ -428,10 +433,9 @@ impl Contender {
         }
     }
 
-    /// Returns a new id for the contender if the clocks differ. Waiters that answered the first
-    /// ping were there before the contender. If the id of one of them is in the future by the own
-    /// clock, or its ticket is far lower, the contender has to take an id after it. So the order of
-    /// arrival holds.
+    /// Returns a higher id for the contender if its present id would let it overtake a waiter that answered its first ping, and
+    /// so came earlier. That happens if the waiter's id is higher and lies in the future by this host's clock, or if its id is
+    /// higher although its ticket is far lower.
     fn behind_earlier(&mut self, now: Time) -> Option<HolderId> {
         let latest = Some(self.latest_earlier.take()?)
             .filter(|latest| *latest > self.id && self.clock_before(now, *latest).is_some());
@@ -439,8 +443,8 @@ impl Contender {
         latest.map(|latest| self.id.just_after(latest))
     }
 
-    /// Returns the present time by the own clock, as an id, if `id` is in the future by that clock.
-    /// Then the clock of that member differs.
+    /// If the time in `id` lies in the future, its member's clock is ahead of this host's. Then this returns this host's present
+    /// time in the form of an id.
     pub(super) fn clock_before(&self, now: Time, id: HolderId) -> Option<HolderId> {
         let id_at_epoch = self.id_at_epoch?;
         (id > id_at_epoch.later(now.saturating_add(CLOCKS_AGREE))).then(|| id_at_epoch.later(now))

@@ -13,9 +13,9 @@ pub enum Input {
     Joined {
         /// The subscribers of the lock channel, this contender included. A reader does not count the other readers.
         members: u64,
-        /// The members that are not readers of the queue.
+        /// The members, without the readers that use portalock.
         writers: u64,
-        /// The subscribers of the line, at the same moment.
+        /// The number of waiters in the line, at the same moment.
         line: u64,
     },
     /// The reply to [`Output::DrawTicket`]. It is `None` if the server refuses to draw a ticket.
@@ -24,7 +24,8 @@ pub enum Input {
     Come(Come),
     /// The contender is first in the line, and has to take its place after the member with this id.
     Follows(HolderId),
-    /// Some waiters in the line have tickets from another counter than this one. The contender checks whether it is one of them.
+    /// The state of the ticket counter, sent because some waiters in the line drew from another counter (a lost one, or one in
+    /// another database). The contender checks whether calls can still reach its own ticket.
     Counter(Counter),
     /// A member on the lock channel has answered [`Output::AskAlive`].
     Alive,
@@ -50,7 +51,7 @@ pub enum Input {
         /// The number of clients that received it.
         count: Count,
     },
-    /// The server refuses the exact form of the own ping `number`, and has not sent the ping.
+    /// The server refuses the script that counts the members and publishes ping `number` in one step. The ping was not sent.
     ExactRefused {
         /// The number of the ping.
         number: u32,
@@ -58,7 +59,8 @@ pub enum Input {
     /// The reply to [`Output::ListMembers`]: the members of the lock channel, by the names of their
     /// connections. It is `None` if the server refuses the list.
     Listed(Option<Vec<Suspect>>),
-    /// The age of the reap scan's second list, which follows, counts from this time and not from [`Output::ListMembers`].
+    /// The [`Listed`](Self::Listed) that follows comes from the list cache, and its age counts from this time. A list that is too
+    /// old must not lead to a reap.
     ListAsked(Time),
     /// A reply to [`Output::FindMembers`]: more members were found, and the next [`Output::ListMembers`] would include them.
     Found,
@@ -66,7 +68,7 @@ pub enum Input {
     Absent(Vec<Suspect>),
     /// A reply to [`Output::Note`]: the note about this connection is older than the limit.
     LongSilent(Suspect),
-    /// The message of a verification has come back.
+    /// The message of an [`Output::Verify`] has come back.
     Healthy {
         /// The number of the verification.
         number: u32,
@@ -130,7 +132,7 @@ pub enum Output {
     },
     /// Draw a ticket.
     DrawTicket,
-    /// Subscribe to the line, and to the channels of the own ticket and of its blocks.
+    /// Subscribe to the channels of the line, of the own ticket, and of the [blocks of tickets](Ticket::block) that contain it.
     EnterLine,
     /// The contender's ticket has changed. Subscribe to the channels of the new ticket, and unsubscribe from those of the former.
     MoveInLine {
@@ -199,8 +201,8 @@ pub enum Output {
         /// The number of waiters ahead, without the holders.
         ahead: usize,
     },
-    /// The waiter has left the line, so its reported place is void and the lock may be free. Until [`Queued`](Output::Queued)
-    /// follows, the acquire may overrun its timeout, as it may while it waits for the answers to its first ping.
+    /// The waiter has left the line, so its reported place no longer holds, and the lock may be free. The acquire must wait for
+    /// [`Queued`](Output::Queued) or a grant even past its timeout, just as it waits for the answers to its first ping.
     Unqueued,
     /// Remember whether there is a line. The next acquire of this lock object has to use
     /// [`expecting_line`](super::Contender::expecting_line) if there is one.
@@ -246,7 +248,7 @@ pub enum Phase {
     Waiting,
     /// The contender is leaving the lock channel, and goes into the line.
     EnteringLine,
-    /// The contender is off the lock channel, and waits for its ticket, or as a try for the holder's answer.
+    /// The contender is off the lock channel. It waits for its ticket or, in a non-blocking acquire, for the holder's answer.
     DrawingTicket,
     /// The contender is off the lock channel, until the line lets it come.
     InLine,
@@ -283,7 +285,7 @@ pub enum Timer {
     Visit,
     /// Leave the line, because too little time is left for the contender's turn.
     OutOfTime,
-    /// Pass over the called waiter if it has not come.
+    /// Stop waiting for a called waiter that has not come, and call the next ones.
     Call,
 }
 
@@ -323,7 +325,7 @@ impl Suspect {
         }
     }
 
-    /// Returns the silence that the connection announces.
+    /// Returns how long the connection may be silent before it is reaped, if the id in its name says so.
     pub fn announced(&self) -> Option<Time> {
         announced_in(self.id()?)
     }

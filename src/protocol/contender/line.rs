@@ -16,7 +16,7 @@ use crate::protocol::Time;
 use crate::protocol::id::{HolderId, Ticket};
 use crate::protocol::message::{Audience, Call, Called, Cause, Come, Counter, Front, Passed};
 
-/// How long a called waiter has to come, and the members have to give a sign of life.
+/// The least time that a called waiter gets to join, and that the members get to answer a liveness check.
 const PATIENCE: Time = Time::from_millis(100);
 /// With a timeout below this, an acquire cannot wait for others to find silent members. It makes a liveness check at once.
 const HASTY: Time = Time::from_millis(800);
@@ -32,7 +32,7 @@ const ASK_EVERY: Time = Time::from_secs(3);
 const SHORT: u32 = 32;
 /// The lowest guess for the length of a line that the server has not counted. It is above `SHORT`, so such a line counts as long.
 const LEAST_GUESS: u32 = 40;
-/// Each call that passes over waiters goes to twice as many as the one before, up to this number.
+/// If called waiters do not come, the next call skips them and calls twice as many, up to this number.
 const WIDEST: u32 = 256;
 /// Under overload, waiters are called until this many times the usual number of seats are taken. See `Line::exit`.
 pub(super) const WIDENING: u32 = 8;
@@ -168,8 +168,8 @@ impl Line {
         self.call.come.after = self.call.come.after.max(id);
     }
 
-    /// Tells whether the own ticket was drawn before those of all waiters in the line, although the
-    /// acquire has not been there. It has waited for others of its client.
+    /// Tells whether the acquire may skip the line, because its ticket is lower than all tickets there. It drew that ticket
+    /// early, and then waited for other acquires of its own client.
     pub(super) fn is_overdue(&self) -> bool {
         matches!(self.place, Place::Overdue)
     }
@@ -229,7 +229,7 @@ impl Line {
         self.call(now, Cause::Joined, out);
     }
 
-    /// Takes a seat without a call: the writer has found no crowd.
+    /// Takes a seat without being called, because the writer has found a free seat and no line.
     pub(super) fn sit_down(&mut self, id: HolderId, out: &mut Outputs) {
         self.place = Place::Seated;
         self.note_member(id);
@@ -241,7 +241,8 @@ impl Line {
         self.send(now, Call { cause, ..self.one_for(self.seats) }, out);
     }
 
-    /// Ends the acquire's part in the line. It has given up its seat or its place, and a call may have been meant for it.
+    /// Ends the acquire's part in the line. A writer that gives up its seat or its place sends a call, because the seat is free,
+    /// or because an earlier call may have gone to this writer and would be lost.
     ///
     /// Under overload each waiter is called just before it gives up, and none stays long enough to get the lock or to reap. So a
     /// writer whose seat `was_wasted` in that way calls two waiters, until the calls reach waiters that have more time.
@@ -310,7 +311,7 @@ impl Line {
         let crowding = self.crowding();
         let Place::Standing(standing) = &mut self.place else { return None };
         if standing.told.is_none() {
-            // In a short line, the seats give waiters enough time for a reap scan.
+            // Only a long line needs visits. In a short one, waiters get a seat early enough to finish a reap scan there.
             standing.may_visit &= self.length > self.seats.saturating_mul(4)
                 && standing.waiter.jitter < (VISITORS << 16) / self.length;
         }
@@ -325,20 +326,20 @@ impl Line {
         match standing.question {
             _ if has_moved || standing.told.is_some() => self.tell(out),
             CheckState::Unasked if standing.waiter.is_hasty() && asks_at_once => self.ask(now, out),
-            // The liveness check may have reached only members that were leaving.
+            // Repeat the liveness check. It may have reached only members that were leaving, and those do not answer it.
             CheckState::Open { .. } => out.push_back(Output::AskAlive),
             CheckState::Unasked | CheckState::Closed { .. } => self.tell(out),
         }
         None
     }
 
-    /// Replaces a count that the server has not given. The shorter the line seems, the sooner each waiter asks the members, so
-    /// a sudden drop would make a whole crowd ask at once. The last count fades all the same, because the crowd may have gone.
+    /// Guesses the length of the line if the server has not counted it. Waiters in a short line make liveness checks sooner, so a
+    /// sudden drop would make them all check at once. The guess does shrink slowly, because the waiters may have gone.
     fn guess_length(&self) -> u32 {
         (self.length - self.length / 8).max(LEAST_GUESS)
     }
 
-    /// Passes over called waiters that do not come. Returns `true` if they have come or gone.
+    /// Tracks the called waiters, and calls later ones if they do not come in time. Returns `true` if they have come or gone.
     fn watch(&mut self, now: Time, called: Option<Called>, out: &mut Outputs) -> bool {
         let Some(awaited) = self.awaited else {
             let count = self.call.count;
@@ -387,7 +388,8 @@ impl Line {
         }
     }
 
-    /// Reports an upper limit for the number of waiters ahead. The limit never rises again, so a guess must not lower it.
+    /// Reports at most how many waiters are ahead. Later reports can only lower that number, so a guessed length is not used for
+    /// them: a guess that is too low could never be corrected.
     fn tell(&mut self, out: &mut Outputs) {
         let Place::Standing(standing) = &mut self.place else { return };
         let ahead = self.length.saturating_sub(1).saturating_add(standing.seated_waiters) as usize;
@@ -404,10 +406,10 @@ impl Line {
         }
     }
 
-    /// Returns whom the liveness check asks, and the ticket or the block of tickets on whose channel they answer.
+    /// Returns whom the liveness check asks, and the ticket or the block of 16 tickets on whose channel they answer.
     ///
-    /// After `unavailable` in the line, the answers go to the block. So one check serves its sixteen waiters, and none of them
-    /// relies on another being alive. If there are many members, only writers are asked: each reader would answer each block.
+    /// After `unavailable` in the line, the answers go to the block. So one check serves 16 waiters, and each of them still
+    /// checks by itself if no answers come. If there are many members, only writers are asked, to avoid a flood of pongs.
     pub(super) fn question(&self) -> Option<(Audience, Ticket)> {
         let own = self.ticket?;
         Some(match self.standing() {
@@ -437,8 +439,8 @@ impl Line {
     pub(super) fn on_timer(&mut self, now: Time, timer: Timer, out: &mut Outputs) -> Option<Come> {
         let is_untold = self.standing().is_some_and(|standing| standing.told.is_none());
         match (timer, &mut self.place) {
-            // Nobody ahead has shown a sign of life, and the acquire cannot time out before it has a place. So the waiter joins
-            // without a call.
+            // Nobody ahead has shown a sign of life, so no place in the queue was reported, and without that report the acquire
+            // cannot time out. So the waiter joins without a call, to see whether the lock is held at all.
             (Timer::Call | Timer::LivenessCheck, _) if is_untold => return Some(Come::UNCALLED),
             (Timer::Call, _) => {
                 self.awaited.iter_mut().for_each(|awaited| awaited.since = None);
@@ -461,7 +463,7 @@ impl Line {
             (Timer::OutOfTime, Place::Standing(standing)) => {
                 let ahead = standing.told.unwrap_or_default();
                 out.extend([Output::LeaveLine { confirm: false }, Output::Unqueued]);
-                // Any call for this waiter arrives before the reply to this one, which calls nobody.
+                // This call calls nobody. Its reply only shows that any earlier call to this waiter has arrived.
                 self.send(now, self.one_for(0), out);
                 self.awaited = None;
                 self.place = Place::OutOfTime { ahead };

@@ -177,8 +177,8 @@ impl Contender {
         Self { gives_up_at, ..self }
     }
 
-    /// Sets the clock of the host: `zero` is an id drawn at time zero. With it, the order of
-    /// arrival holds even if the clocks of the hosts differ.
+    /// Sets the host's wall clock: `zero` is an id made when [`Time`] was zero. The contender can then recognise ids from hosts
+    /// whose clocks are ahead, and does not overtake those waiters.
     #[must_use]
     pub fn with_clock(self, zero: HolderId) -> Self {
         Self { id_at_epoch: Some(zero), ..self }
@@ -192,9 +192,8 @@ impl Contender {
         }
     }
 
-    /// Tells whether `other` on the same connection may hold through this membership: a reader
-    /// beside this reader, or a writer after this writer. It may not if a member of another client
-    /// is before it.
+    /// Tells whether `other`, on the same shared connection, may get the lock from this holder without a join of its own: a
+    /// reader together with this reader, or a writer after this writer. It may not if a waiter of another client comes first.
     pub fn lets_in(&self, other: &Self) -> bool {
         let alike = self.is_held() && self.wants == other.wants && self.shared_id.is_some();
         let id = MemberId::Hex(other.id);
@@ -283,8 +282,8 @@ impl Contender {
         self.waiting().is_some_and(Waiting::is_resolved)
     }
 
-    /// Returns the token of the response channel of ping `number`. It is unique because the ids
-    /// are. The contender needs no message to know it.
+    /// Returns the token that names the response channel of ping `number`. The token is derived from the contender's id, so no
+    /// other member uses it.
     pub fn reply_to(&self, number: u32) -> u128 {
         self.id.0.wrapping_add(u128::from(number))
     }
@@ -311,8 +310,8 @@ impl Hash for Contender {
             Stage::Joining { .. } => (&self.roster, &self.delayed_asker).hash(hasher),
             Stage::Waiting(waiting) => {
                 (&self.roster, &self.delayed_asker, self.latest_passed).hash(hasher);
-                // An answer to the ping before still shows that a member is alive. If that ping was the scan's first,
-                // it also shows who is missing on the list.
+                // Of the ping numbers, only their distance from the scan's first ping matters. A late answer to the previous ping
+                // shows that a member is alive. If that was the scan's first ping, it also helps to find unlisted members.
                 let scan = waiting.reap_scan.as_ref();
                 scan.map(|scan| ((self.number - scan.first()).min(2), scan.timed < self.number))
                     .hash(hasher);
@@ -486,8 +485,8 @@ impl Contender {
             Stage::Joining { .. } => {}
             Stage::Waiting(waiting) if is_ahead => waiting.checked_at = now,
             Stage::Waiting(_) => {}
-            // A holder gives way to no member. But waiters of other clients may come before waiters
-            // on the holder's own connection.
+            // A holder gives way to nobody, but on a shared connection it still records waiters. Otherwise it could pass the lock
+            // to a waiter of its own client although another client's waiter came first.
             Stage::Held(_) if self.shared_id.is_some() => {}
             _ => return,
         }
@@ -540,8 +539,8 @@ impl Contender {
     /// gives up, says that the lock is held as long as another member holds, may hold by now, or
     /// has not answered.
     ///
-    /// Such an answer has no `elected`. So it also stops a foreign member that has already promoted
-    /// itself and only pings again to confirm that.
+    /// An answer that says "held" lacks the field `elected`. With that field, a foreign member that pings a second time to
+    /// confirm its own grant could ignore the answer, and take a lock that is held.
     fn answer_to_foreign(&self, state: State, holds: Option<Mode>) -> Answer {
         let next = state == State::Waiting
             && self.is_resolved()
@@ -776,7 +775,7 @@ impl Contender {
                     return None;
                 }
                 let since = waiting.checked_at.max(*at);
-                // Foreign readers that wait come and go, and the next ping tells them from holders.
+                // A foreign reader answers alike whether it holds or waits, but one that waits soon leaves. So ping again soon.
                 let soon = self.place() == 1 && self.roster.may_have_foreign_reader();
                 Some(since.saturating_add(match soon {
                     true => self.timing.count_every * 4,
@@ -788,17 +787,17 @@ impl Contender {
         }
     }
 
-    /// Returns how long a waiter goes without a ping of its own or of a waiter ahead. The second
-    /// waiter follows the first closely, because that one may be on the host of a silent holder.
+    /// Returns how long after the latest ping (its own, or that of a waiter ahead) a waiter pings again. Later waiters wait
+    /// longer, but the second only slightly: the first may be on the same host as the holder, and go silent with it.
     fn recheck_gap(&self) -> Time {
         let unavailable = self.timing.unavailable;
         (unavailable.saturating_mul(self.place() - 1).saturating_add(unavailable / 5))
             .max(unavailable)
     }
 
-    /// Returns one to three times the check interval. The time is random, so that two members that
-    /// met once do not meet each time. The contender comes back earlier if the channel is empty. If
-    /// it came back earlier to a channel with members, it would make their probes fail.
+    /// Returns how long to back off: one to three times the check interval. The time is random, so that the contender does not
+    /// collide with the same foreign member each time. The contender rejoins earlier only if the lock channel is empty, because a
+    /// join would make the probes of foreign members fail.
     fn jittered(&self) -> Time {
         self.timing.check_interval + self.timing.check_interval / 32_768 * self.jitter()
     }
@@ -1041,8 +1040,8 @@ impl Contender {
     /// Takes a seat, joins the lock channel, calls the next waiter, and pings. A waiter from the line is seldom alone on the
     /// channel, so it pings without waiting for the count of its join.
     fn come(&mut self, now: Time, come: Come) {
-        // The contender needs a higher id than the waiters with lower tickets, even if the clocks differ. Members that were on
-        // the lock channel before its id was drawn stay ahead, too.
+        // The contender needs a higher id than the waiters with lower tickets, even if the clocks differ. Its id also has to be
+        // higher than those of the writers that it has seen on the lock channel, or it would overtake them.
         let after = self.line.follow(come, &mut self.outputs);
         if self.id <= after {
             self.id = self.id.just_after(after);
@@ -1053,7 +1052,7 @@ impl Contender {
     }
 
     /// Joins without a seat, to reap silent members. Under overload the waiters reach the seats just before they give up, so only
-    /// a newcomer has the time for that. A visit ends when all members have answered, or with the visitor's call.
+    /// a newcomer has the time to reap. The visit ends when all members have answered, or when this waiter is called to a seat.
     fn visit(&mut self, now: Time) {
         self.line.visit(&mut self.outputs);
         self.join();
@@ -1090,8 +1089,9 @@ impl Contender {
 /// or leaves meanwhile. In a crowd somebody always does. So a holder that hears such a ping offers
 /// a turn to the foreign members. The server allows that only every few seconds.
 impl Contender {
-    /// Tells whether this ping of a foreign member means that it is its turn. The names of these
-    /// response channels end in a random decimal number. So about half of the pings count as a turn.
+    /// Tells whether the waiters have to back off for the sender of this foreign ping. portalocker 3.2 and older end the name of
+    /// the response channel with a random digit. All members decide by that digit, so they back off together, for half of the
+    /// pings.
     fn is_turn(reply_to: &ReplyTo) -> bool {
         match reply_to {
             ReplyTo::Name(name) => {
@@ -1102,8 +1102,8 @@ impl Contender {
         }
     }
 
-    /// Returns how long a foreign member may take to look again and get the lock. It waits 0.1 s
-    /// for an answer, and then sleeps for its check interval. Both times vary by half.
+    /// Returns how long a foreign member may take to try again and get the lock. It waits 0.1 s for an answer, and then sleeps
+    /// for its check interval. It varies both times at random, by up to half.
     fn turn_lasts(&self) -> Time {
         self.timing.check_interval / 4 * 9
     }

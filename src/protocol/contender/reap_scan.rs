@@ -35,7 +35,8 @@ pub(super) struct ReapScan {
     pub(super) step: ScanStep,
     /// How many scans in a row have ended because more members were found.
     pub(super) restarts: u8,
-    /// `None` once the time of a member has run out. Members are then taken off `listed`, so it no longer matches the first ping.
+    /// The counts that show whether `listed` lacks a member. `None` once a member is overdue, because members are then taken off
+    /// `listed`, which makes the counts useless.
     pub(super) coverage: Option<Coverage>,
 }
 
@@ -43,7 +44,7 @@ pub(super) struct ReapScan {
 /// member that the ping has counted has to be on the list, or has to answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Coverage {
-    /// How many answers were missing when the scan began, if the server had told.
+    /// How many answers were missing when the scan began. `None` if the server had not counted the members yet.
     missing_before: Option<u64>,
     /// The other members at the first ping.
     counted: u64,
@@ -80,8 +81,8 @@ impl ReapScan {
         Self { kept: first..first, timed: first, coverage, ..Self::default() }
     }
 
-    /// Records ping `number`, and returns the pings whose response channels have to stay. These are
-    /// the pings of the first `span`: a scan can take hours, and a slow member answers them first.
+    /// Records ping `number`, and returns the pings whose response channels have to stay subscribed: those sent within `span` of
+    /// the scan's start. A scan can take hours, so not all can stay, and a slow member answers the oldest pings first.
     pub(super) fn pings(&mut self, number: u32, now: Time, span: Time) -> Range<u32> {
         let is_early = match self.since {
             Some(since) => now.saturating_sub(since) < span,
@@ -131,8 +132,8 @@ impl ReapScan {
         if number == self.first() { self.coverage.as_mut() } else { None }
     }
 
-    /// Tells whether a silent member is missing on the first list. Answers to the first ping may only be late, so no
-    /// more members count as silent than before the scan.
+    /// Tells whether a silent member is missing on the first list. Answers to the scan's first ping may still be on their way, so
+    /// the number of silent members is taken to be at most what it was before the scan.
     pub(super) fn lacks_members(&self) -> bool {
         let (Some(listed), Some(coverage)) = (&self.listed, &self.coverage) else { return false };
         let missing = coverage.counted.saturating_sub(coverage.answered.len() as u64);

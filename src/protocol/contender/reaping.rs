@@ -5,11 +5,11 @@
 //! member is over, the contender lists the connections again, and ends the member if it is on both
 //! lists. Members that came later are not on the first list.
 //!
-//! A list covers only connections whose ids are known. If a silent member is not on it, the contender
-//! has it looked up, and begins a new scan when it is found.
+//! A list covers only connections whose ids are known. If a silent member is not on it, the contender asks for a search
+//! (`Output::FindMembers`), and begins a new scan when the member is found.
 //!
-//! The acquire may end before that. So the contender notes silent members on the server, and the
-//! time of a member is also over when such a note is old enough.
+//! The acquire may end before a silent member's time is over. So the contender stores a note about the member on the server. A
+//! later acquire that finds an old enough note need not wait again.
 
 use super::Contender;
 use super::io::{KnownBy, Output, Suspect, Timer};
@@ -22,7 +22,7 @@ use crate::protocol::mutant::Mutant;
 use crate::protocol::probe::{Open, Probe};
 use crate::protocol::{Time, announced_in};
 
-/// A second list that has taken longer than this, and than `unavailable`, is out of date.
+/// The list that confirms a reap is out of date if it is older than both this and `unavailable`. The scan then starts again.
 const STALE_LIST: Time = Time::from_secs(1);
 /// Limits how often newly found members restart a scan. Each restart gives a dead member its full time again, so a stream of slow
 /// newcomers would keep it from being reaped.
@@ -59,7 +59,8 @@ impl Contender {
     /// Handles the timer of the reap scan: some members have not answered in time.
     pub(super) fn look_for_silent(&mut self, now: Time) {
         let due = self.due(Timer::ReapScan).unwrap_or(now);
-        // If this process was stopped itself, it must not end members. They may have been stopped with it.
+        // A timer that fires very late means that this process was stopped. The silent members may have been stopped with it, for
+        // example on the same host, so the scan starts again and gives them time to answer.
         let overslept = now.saturating_sub(due) > self.timing.unavailable / 4;
         match self.reap_scan() {
             Some(scan) if !overslept && scan.listed.is_some() => {
@@ -160,8 +161,8 @@ impl Contender {
         self.reap_scan_mut().into_iter().for_each(|scan| scan.heard(id, shared_id));
     }
 
-    /// Handles the echo of a ping. If all listed members have received it, the time to answer
-    /// begins. If the server has lost that echo, a later one counts, which only gives the members more time.
+    /// Starts the members' time to answer when a ping that all listed members have received comes back to this contender. If that
+    /// echo is lost, the echo of a later ping starts the time, which only gives the members longer.
     pub(super) fn note_echo(&mut self, now: Time, token: u128) {
         let number = self.number_of(token);
         if let Some(scan) = self.reap_scan_mut().filter(|scan| number >= Some(scan.timed)) {
@@ -204,8 +205,8 @@ impl Contender {
         }
     }
 
-    /// Handles a count of presence channels, which has not found the `absent` connections. If that count was delayed, a
-    /// connection that it found may have rejoined only just before. So the time to answer begins again.
+    /// Spares the `absent` connections, which were not on their presence channels. The other connections get their full time to
+    /// answer from `now`: the count may have been delayed, and they may have rejoined only just before it.
     pub(super) fn on_absent(&mut self, now: Time, absent: &[Suspect]) {
         let spares = !self.is_mutant(Mutant::ReapAbsent);
         let Some(scan) = self.reap_scan_mut() else { return };
@@ -244,7 +245,7 @@ impl Contender {
         self.outputs.push_back(Output::CheckPresence(watched));
     }
 
-    /// Ends the overdue members that are on the second list. The time of the others runs on.
+    /// Reaps the overdue members that are still on the second list. The scan goes on for silent members that have time left.
     fn reap(&mut self, now: Time, list: &[Suspect]) {
         let longest = self.timing.unavailable.max(STALE_LIST);
         let Some(scan) = self.reap_scan_mut() else { return };
@@ -265,12 +266,14 @@ impl Contender {
 const PROMPT_READERS: u32 = 3;
 /// The time between two rounds of `turn_among_readers`, for each waiting reader. A larger crowd is slower to hear a ping.
 const ROUND_PER_READER: Time = Time::from_millis(1);
-/// The limits of the delay of a full list. Most stalls are over before it, and then nobody needs the list.
+/// The range from which a waiter draws how long it puts off a full list. Most stalled holders answer again within that time,
+/// which saves the server the costly list.
 const LEAST_LIST_DELAY: Time = Time::from_millis(1_250);
 const MOST_LIST_DELAY: Time = Time::from_secs(3);
-/// The default timeout, within which programs expect to pass a silent holder.
+/// The default timeout of an acquire. Programs expect a silent holder to be reaped within it.
 const USUAL_TIMEOUT: Time = Time::from_secs(5);
-/// One in this many waiters fetches the list at once. Otherwise processes that are always ended early would never reap.
+/// One in this many waiters fetches the full list without delay. Otherwise nobody would reap if every waiting process is killed
+/// before its delay is over.
 const PROMPT_LISTS: u32 = 16;
 
 /// Who looks for silent members, and when: the start of a reap scan, and of a fetch of the full list.
@@ -295,9 +298,9 @@ impl Contender {
         ready_at.max(self.turn_in_queue(waiting))
     }
 
-    /// Returns when the waiter's place in the queue allows it to scan. The first waiter scans for all, and each later one only if
-    /// the scans before have not helped. But a waiter with a seat scans at once if its acquire may end before its turn, because
-    /// the waiters ahead may be about to give up, too.
+    /// Returns when the waiter's place in the queue allows it to scan. The first waiter scans at once, and each later one waits
+    /// another `unavailable` for the scans of those ahead. But a waiter with a seat scans at once if its acquire may end before
+    /// that delay does, because the waiters ahead may be about to give up, too.
     fn turn_in_queue(&self, waiting: &Waiting) -> Time {
         let ahead = self.place() - 1;
         let delay = self.timing.unavailable.saturating_mul(ahead);
@@ -321,7 +324,8 @@ impl Contender {
         let unavailable = self.timing.unavailable;
         let lots = u64::from(waiting.readers_ahead.unwrap_or(0)) * 4;
         let round_of = |lot: u64| u64::BITS - lot.leading_zeros();
-        // The last round leaves the acquire half of its time. Even a try has a quarter of `unavailable`.
+        // Keep the rounds so short that the last one begins within half of the acquire's remaining time. That time counts as at
+        // least a quarter of `unavailable`, even for an acquire that does not wait.
         let time = self.expected_time(waiting).max(unavailable / 4) / 2;
         let round = (ROUND_PER_READER * waiting.other_readers)
             .min(time / round_of(lots))
@@ -363,7 +367,7 @@ impl Contender {
     /// processes and locks know nothing of each other, so those with time to spare choose a random time.
     pub fn full_list_at(&self) -> Time {
         let Some(waiting) = self.waiting() else { return Time::ZERO };
-        // Waiters from the line need no delay: only a few of them come, and they have already waited for a sign of life there.
+        // Waiters from the line need no delay: few of them join at a time, and they have already waited for a liveness check.
         let is_from_line = self.ticket().is_some() && !waiting.has_met_all;
         if is_from_line
             || waiting.lot.is_multiple_of(PROMPT_LISTS)
@@ -376,18 +380,19 @@ impl Contender {
         waiting.asked_since.saturating_add(delay.mul_f64(most.div_duration_f64(MOST_LIST_DELAY)))
     }
 
-    /// Estimates how much more time the acquire has than it needs to pass a silent member.
+    /// Estimates how much more time the acquire has than it needs to reap a silent member.
     fn time_to_spare(&self, now: Time) -> Time {
         let reap = self.time_to_reap();
         match self.time_left(now) {
-            // The program may have a deadline of its own, such as that of a Go context. Only a long session timeout or a
-            // long wait shows that it is patient.
+            // Without a timeout, the program may still cancel the acquire, for example through a Go context. So assume spare time
+            // only as far as the time for a reap, or the wait so far, exceeds the default timeout.
             None => reap.max(now).saturating_sub(USUAL_TIMEOUT),
             Some(left) => left.saturating_sub(reap.saturating_mul(2)),
         }
     }
 
-    /// Estimates how long a reap takes. A silent member's announced time is unknown before the list, so this uses the own.
+    /// Estimates how long a member must be silent before it is reaped. The member's own limit is in its connection's name, which
+    /// is unknown until it is listed, so this uses the contender's limit.
     fn time_to_reap(&self) -> Time {
         announced_in(self.id.0).unwrap_or_default().max(self.timing.unavailable)
     }

@@ -12,7 +12,7 @@ use crate::protocol::probe::Probe;
 
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
-    /// A try has not joined yet, and asks whether a member holds the lock.
+    /// A non-blocking acquire has not joined yet, and asks whether a member holds the lock.
     AskingHolder {
         /// `None` until the server has counted the members.
         query: Option<HolderQuery>,
@@ -83,7 +83,8 @@ pub(super) struct Waiting {
     pub(super) hurries: u32,
     /// When an unanswered ping was first repeated before its time was over, because members had gone.
     pub(super) hurried_since: Option<Time>,
-    /// Whether a foreign member has pinged since the latest ping. Then the answers to that ping must not promote the contender.
+    /// Whether a foreign member has pinged, or a holder has returned, since the latest ping. That ping may have missed this
+    /// member, so its answers must not lead to a grant.
     pub(super) needs_new_ping: bool,
     pub(super) counted_at: Time,
     /// The last change in the queue: a member left, or all members had answered.
@@ -135,7 +136,7 @@ pub(super) struct Absence {
 }
 
 impl Absence {
-    /// The contender has not joined the lock channel yet, and has begun to count who is there.
+    /// Returns the state of a contender that asks, before its first join, whether waiters are backing off for foreign members.
     pub(super) fn before_join() -> Self {
         let turn = ForeignTurn { until: Time::MAX, of: ForeignMembers::BeforeJoin };
         Self { since: Time::ZERO, counted_at: Time::ZERO, turn: Some(turn) }
@@ -162,7 +163,7 @@ pub(super) enum ForeignMembers {
     /// A member of portalocker 3.2 or older waits off the lock channel. Once the channel `was_empty`, the next member on it is
     /// this one, or has come in its place. The turn ends when that member leaves.
     OffChannel { was_empty: bool },
-    /// The members of `OnChannel`, when the contender has not joined yet. It joins when the other waiters come back.
+    /// Like `OnChannel`, but the contender has found the turn going on before its first join. It joins when the other waiters do.
     BeforeJoin,
 }
 
@@ -189,7 +190,7 @@ pub(super) struct Holding {
     pub(super) offered_turn: bool,
     /// The number of the latest verification.
     pub(super) verify: u32,
-    /// When a writer last asked.
+    /// When a writer last pinged this holder, or else the time of the grant.
     pub(super) asked_at: Time,
 }
 

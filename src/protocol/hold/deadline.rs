@@ -31,8 +31,8 @@ impl Certainty {
 }
 
 impl Deadline {
-    /// Returns the deadline that follows a confirmed time: that of the reservation if there is one, or else that of the
-    /// connection.
+    /// Returns the deadline that counts from the server's latest confirmation. Pass the time at which the reservation was
+    /// confirmed or, without a reservation, the connection.
     pub fn after(confirmed: Time, timeouts: HoldTimeouts) -> Self {
         Self { timeouts, confirmed }
     }
@@ -72,7 +72,7 @@ impl Deadline {
     /// Tells whether the confirmation is recent enough for a grant. A process that has stood still could otherwise take the
     /// lock by messages from before it was reaped.
     pub(super) fn allows_grant(self, unavailable: Time, now: Time) -> bool {
-        // Waiters that do not read announcements reap after their own `unavailable`.
+        // Some waiters ignore the longer time that a holder announces in its id, and reap after `unavailable`. Stay below that.
         let mut recent = unavailable / 8 * 7;
         if let HoldTimeouts::Session { timeout, .. } = self.timeouts {
             recent = recent.min(timeout / 4);

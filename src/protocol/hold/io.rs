@@ -14,7 +14,7 @@ pub struct Rules {
     pub timeouts: HoldTimeouts,
     /// See [`Timing::unavailable`](crate::protocol::Timing::unavailable).
     pub unavailable: Time,
-    /// A member that waits for an entry learns within this time that it is gone.
+    /// The longest time between two key checks, while the entry of another hold is in the way.
     pub check_interval: Time,
     /// Whether the hold makes a reservation. Otherwise it sends key checks, to find the entries of others.
     pub reserves: bool,
@@ -35,8 +35,8 @@ pub struct Entry {
     pub mode: Mode,
     /// How long the entry lives after a claim.
     pub life: Time,
-    /// The part of `life` that the member's timeouts and the topology need. `life` is longer if the URL asks for that, or if
-    /// sentinels were found behind a plain URL.
+    /// The part of `life` that follows from the timeouts and the topology. `life` is longer if the URL sets a longer time, or if
+    /// the URL names a single server that turns out to be watched by sentinels.
     pub needed: Time,
     /// The key that says since when the server is the master.
     pub master_key: String,
@@ -66,15 +66,15 @@ impl Entry {
         };
     }
 
-    /// Returns the term in which the lock needs no pause after this hold. A writer that has held it since an earlier term
-    /// proves that nobody else can return.
+    /// Returns the term whose pause this hold's release may end early. That needs a writer that got the lock under an earlier
+    /// master and has returned: it held alone, so no other holder can still be on its way back.
     pub fn ends_pause_of(&self, mutation: Mutation) -> Option<&str> {
         let is_alone = self.mode == Mode::Exclusive || mutation.is(Mutant::ReaderEndsPause);
         if let (EntryTerm::Later(term), true) = (&self.term, is_alone) { Some(term) } else { None }
     }
 
-    /// Returns the term to which a removal by another connection is limited, if there is a limit. Once this hold has ended the
-    /// pause at a new master, its entry at the old master has to stay: both masters could otherwise grant the lock.
+    /// Returns the only term in which another connection may remove this entry, or `None` for any term. A hold that ends the
+    /// pause at a new master has to leave its entry at the old master: both masters could otherwise grant the lock.
     pub fn removable_in(&self, mutation: Mutation) -> Option<&str> {
         self.ends_pause_of(mutation).filter(|_| !mutation.is(Mutant::RemoveAtOldMaster))
     }
@@ -98,7 +98,7 @@ pub struct StoredEntry {
 pub enum Input {
     /// The contender is in this phase. Give this input before those that result from the contender's outputs.
     Phase(Phase),
-    /// The first join is about to be sent. A claim that goes before it costs no round trip.
+    /// The first join is about to be sent. A claim can be sent in the same pipeline, which saves a round trip.
     Starts,
     /// The contender has sent a join.
     Joined {
@@ -129,7 +129,7 @@ pub enum Input {
     CaughtUp(Evidence),
     /// The program wants a period of this length, unless the hold has one.
     BeginPeriod(Time),
-    /// The job has not started, and the removal of its period is sent.
+    /// The job for which the period began has not started, so a command to remove the period is being sent.
     PeriodUnused,
     /// The program wants to know whether its reservation still stands.
     Verify,
@@ -210,7 +210,8 @@ pub enum Verdict {
     TooNew(Time),
     /// The server has done nothing, because the join will not find the lock free.
     Skipped,
-    /// The claim assumed wrong facts about the server, such as an old term. It is repeated at once, which also undoes its effect.
+    /// The claim assumed wrong facts about the server, such as an old term. It is repeated at once with the right facts, which
+    /// also undoes its effect.
     Void,
     /// The server has answered with an error.
     Refused,
@@ -274,7 +275,7 @@ pub enum Output {
     Period(Storage),
     /// The hold ends by itself. Its [`Ended`](Self::Ended) follows.
     Failed(Failure),
-    /// The hold is over, or leaves something behind.
+    /// The hold has ended or lost its connection, or its reservation still has to be removed.
     Ended(Ending),
 }
 

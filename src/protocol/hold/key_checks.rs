@@ -1,8 +1,8 @@
 //! How a member without a reservation respects the entries of others (section 6).
 //!
-//! The member checks the lock's keys after each join and each ping, and so finds the entry of a holder that was gone by then. A
-//! holder that was still a member either removes its entry before it publishes `left`, or keeps its id out of that message, which
-//! forces another ping and check. If the server cannot tell whether an entry exists, a hold with a period fails its attempt.
+//! The member checks the lock's keys after each join and each ping, and so finds the entry of a holder that had left by then. A
+//! holder that leaves later either removes its entry first, or omits its id from its `left` event. The waiter then has to ping
+//! and check again. If the server cannot tell whether an entry exists, an acquire with `hold_at_least` fails.
 
 use super::io::KeyCheck;
 use crate::protocol::{Mode, Time};

@@ -1,8 +1,8 @@
 //! Whether a grant counts, and until when.
 //!
-//! A [`Contender`](super::Contender) decides who is next among the members of a lock channel. A [`Hold`] stands between that
-//! and the program. It alone reports a grant or withholds one: for the entry of another hold, for its own reservation, for a
-//! fencing token, or for a recent confirmation. [`Deadline`] says how long the program may then believe in it.
+//! A [`Contender`](super::Contender) decides who is next among the members of a lock channel. Only a [`Hold`] reports that grant
+//! to the program. It first waits until no other hold's entry is in the way, and until it has what it needs: its reservation, a
+//! fencing token, and a recent answer of the server. [`Deadline`] says how long the program may then rely on the lock.
 //!
 //! Tell the hold each [`Input`], and carry out its [`Output`]s. Start with [`Hold::handle`].
 

@@ -5,11 +5,11 @@ use super::io::{Claim, KeyCheck, Verdict};
 use crate::protocol::Time;
 use crate::protocol::timeouts::{HoldTimeouts, drift_in};
 
-/// The time between two claims in a pause. A writer that has returned can end it early, and so can an operator.
+/// The time between two claims during a pause. Waiters keep asking, because a returned writer or an operator can end it early.
 pub const ASK_IN_PAUSE: Time = Time::from_secs(1);
 
-/// Returns how long an entry lives, and how long a new master makes none. `overlap` is the time for
-/// which a replaced master may still answer its clients as the master.
+/// Returns how long a reservation lives, which is also the length of a new master's pause. `overlap` is the time for which a
+/// replaced master may still answer its clients as the master.
 pub fn reservation_life(timeouts: HoldTimeouts, overlap: Time) -> Time {
     let life = timeouts.reap_after() + overlap;
     life + drift_in(life)
@@ -19,7 +19,7 @@ pub fn reservation_life(timeouts: HoldTimeouts, overlap: Time) -> Time {
 pub(super) enum Reservation {
     /// The contender has not granted the lock.
     Idle,
-    /// An early claim was sent at this time.
+    /// A claim was sent at this time, together with the first join and before any grant.
     Early(Time),
     /// The early claim from this time has made the entry. The contender has not decided yet.
     Ready(Time),

@@ -178,7 +178,8 @@ impl Hold {
             && !self.is_withheld()
     }
 
-    /// Tells whether the contender's grant does not count yet. Other members take it for a holder all the same.
+    /// Tells whether the contender has the lock, but an entry or a missing reply keeps the program from being told. Other members
+    /// already see it as the holder.
     pub fn is_withheld(&self) -> bool {
         let counts = match self.guard {
             Guard::ChecksKeys(key_checks) => {
@@ -245,15 +246,16 @@ impl Hold {
             || other.accepts(KeyCheck::Unknown)
     }
 
-    /// Tells whether `other` can take over the lock without a new join. After a period it cannot: its last key check has not seen
-    /// that period. And its own period would name the same member, so a late removal of the earlier period could delete it.
+    /// Tells whether `other` can take over the lock without a new join. It cannot if a period has begun, because the last key
+    /// check has not seen that period. Also, both holds would store their periods under one member's id, so a late removal of the
+    /// first period could delete the second.
     pub fn can_pass_to(&self, other: &Self) -> bool {
         self.vouches_for(other)
             && (self.period_ends.is_none() || self.mutation.is(Mutant::PassInPeriod))
     }
 
-    /// Tells whether this answer lets a grant count. A lock without periods needs no keys, and has to work while the server
-    /// cannot show them.
+    /// Tells whether this result of a key check allows a grant. A lock without periods has to work even while the server cannot
+    /// show the keys.
     fn accepts(&self, check: KeyCheck) -> bool {
         match check {
             KeyCheck::Clear | KeyCheck::Forbidden => true,
@@ -282,7 +284,7 @@ impl Hold {
         self.outputs.push_back(output);
     }
 
-    /// Handles an input. `now` is by the clock of deadlines.
+    /// Handles an input. `now` has to come from a clock that goes on while the machine is suspended, because deadlines use it.
     pub fn handle(&mut self, now: Time, input: Input) {
         match input {
             Input::Phase(phase) => {
@@ -340,7 +342,7 @@ impl Hold {
         if let Guard::ChecksKeys(key_checks) = &mut self.guard {
             key_checks.has_checked = false;
         }
-        // A writer with a seat is seldom alone. It checks the keys after its ping, or else after its grant.
+        // A writer with a seat is seldom alone, so it will ping. Its key check follows that ping, or else its grant.
         if !seated {
             self.check_keys(Mutant::NoLookAtJoin);
         }
@@ -434,7 +436,7 @@ impl Hold {
         self.fail_if_unknown();
     }
 
-    /// Ends the attempt if the server cannot tell whether a period runs. So the program learns why it waits.
+    /// Ends the attempt if the server cannot tell whether a period runs. Otherwise the program would wait without knowing why.
     fn fail_if_unknown(&mut self) {
         let is_unknown = matches!(self.guard, Guard::ChecksKeys(key_checks) if key_checks.result() == Some(KeyCheck::Unknown));
         let is_unreported =
@@ -687,7 +689,7 @@ impl Hold {
     }
 
     /// Records that the server has refused [`Output::Unreserve`], for example because it is moving the key. If the hold is
-    /// leaving, another connection has to remove the entry. A hold that still waits may need the entry's id again.
+    /// leaving, another connection has to remove the entry. Not so if it still waits: a late removal could delete its next entry.
     pub fn not_unreserved(&mut self) {
         if matches!(self.state, State::Releasing | State::GivingUp) {
             self.emit(Output::Ended(Ending::Orphaned));

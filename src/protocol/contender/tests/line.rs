@@ -212,7 +212,8 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
     };
     assert!(gap(1) < 5.0, "{} s", gap(1));
     assert!(gap(WAITERS - 1) <= 7.0, "{} s", gap(WAITERS - 1));
-    // The quickest waiter of each block asks for all sixteen. At worst, the quickest of the line are in different blocks.
+    // One liveness check serves a block of 16 waiters, so only the block's shortest gap counts. In the worst case, each of the
+    // line's shortest gaps is in another block.
     let rate: f64 = (0..WAITERS.div_ceil(16)).map(|number| 1.0 / gap(number)).sum();
     assert!(rate < 4.0, "{rate} questions a second");
 }
@@ -259,7 +260,7 @@ fn a_wrong_count_does_not_move_a_waiter_ahead() {
     assert_eq!(*out, [902, 892].map(|ahead| Output::Queued { ahead }));
 }
 
-/// An acquire that knows no place does not time out.
+/// An acquire cannot time out before its place is reported. So if nobody answers, it has to join the lock channel.
 #[test]
 fn a_short_acquire_learns_its_place_only_from_a_sign_of_life() {
     for timeout in [0, 30].map(ms) {
@@ -289,7 +290,7 @@ fn a_waiter_leaves_the_line_before_its_timeout_and_follows_a_crossing_call() {
     assert_eq!(leaves().on(Input::Come(Come::UNCALLED))[..2], [Output::Unqueued, JOINS]);
 }
 
-/// The waiter has waited for others of its client to leave, and drew its ticket when it came.
+/// The waiter drew its ticket at the start of its acquire, and then waited for other lock objects of its client to leave.
 #[test]
 fn a_ticket_drawn_before_the_join_keeps_its_place() {
     for (head, stays) in [(79, false), (81, true)] {

@@ -35,7 +35,7 @@ fn joined(members: u64, line: u64) -> Input {
     Input::Joined { members, writers: members, line }
 }
 
-/// The ping `number`. If it opens a response channel, it gives up the one of the ping before.
+/// Returns the output for ping `number`. With `subscribe`, it also drops the response channel of the previous ping.
 fn asks(number: u32, exact: bool, subscribe: bool) -> Output {
     let drop = if subscribe { vec![number - 1] } else { vec![] };
     Output::Ask { number, exact, subscribe, drop, audience: ALL }
@@ -195,7 +195,7 @@ fn a_pong_before_the_echo_does_not_count() {
     assert_eq!(bench.pong(0, LOW, held(Mode::Exclusive)), [Output::Queued { ahead: 0 }]);
 }
 
-/// A member that has joined since the ping receives the second copy. Its answer must not count for the holder.
+/// If a ping is published twice, a member that joined in between answers too. That must not hide the holder's missing answer.
 #[test]
 fn a_second_echo_causes_a_new_ping() {
     let mut bench = Bench::asking(Mode::Exclusive, 1);
@@ -223,7 +223,7 @@ fn readers_hold_together_and_wait_for_earlier_writers() {
     assert_eq!(bench.on(Input::Event(Event::Left(LOW))), [Output::Granted]);
 }
 
-/// The readers were not counted. The answer of a reader must not count for a writer.
+/// A reader's ping counts only the writers. Another reader's answer must not hide a writer's missing answer.
 #[test]
 fn a_pong_of_a_reader_does_not_count_for_a_writer() {
     let mut bench = Bench::asking(Mode::Shared, 1);
@@ -387,7 +387,7 @@ fn the_server_is_blamed_for_a_late_ping_but_not_for_a_silent_member() {
     }
 }
 
-/// Otherwise the pings of tries or observers would keep a waiter from noticing that the holder and the first waiter have died.
+/// If any ping put off the count, a stream of pings could keep a waiter from noticing that all members ahead have died.
 #[test]
 fn only_the_ping_of_a_waiter_ahead_replaces_a_count() {
     let mut bench = Bench::asking(Mode::Exclusive, 2);
@@ -407,7 +407,7 @@ fn only_the_ping_of_a_waiter_ahead_replaces_a_count() {
     }
 }
 
-/// Any client that may publish can send such an id. It must not put a waiter before others.
+/// Any client that may publish can send a call with the highest id. The next id must not wrap around and put the waiter first.
 #[test]
 fn the_id_after_the_highest_id_is_not_a_low_one() {
     let millis = |n: u128| HolderId(n << 80 | 0x7fff << 64);

@@ -62,7 +62,7 @@ fn a_member_is_ended_only_if_it_is_on_both_lists() {
     assert_eq!(bench.now, called + TIMING.unavailable);
 }
 
-/// One member may die before its answer while another comes. Then the count does not change.
+/// The count stays the same if one member dies before it answers and another joins. Only a new ping resolves that.
 #[test]
 fn an_unanswered_ping_is_repeated_less_and_less_often() {
     let mut bench = calling(1, &[suspect(1, LOW)]);
