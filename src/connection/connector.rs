@@ -30,8 +30,8 @@ const PATIENCE_PART: u32 = 4;
 /// Which connection carries the commands, and how much time they have.
 #[derive(Clone, Copy)]
 pub(crate) enum Via<'a> {
-    /// A connection that stays open for the next call. After a success the caller must have left no subscription and no owed
-    /// answer.
+    /// A connection that stays open for the next call. So a call that succeeds must end all its subscriptions, and read all its
+    /// replies.
     Pooled { until: Instant, cancellation: &'a Cancellation },
     /// A new connection that closes when the call ends.
     New { until: Instant, cancellation: &'a Cancellation },
@@ -149,8 +149,8 @@ impl Connector {
         lock(&self.master_check).has_found_other(master)
     }
 
-    /// Looks the server up and asks it for its id. Both can block, so this starts a thread. If that fails, the holder
-    /// stays, and a later refusal tries again.
+    /// Looks up the master and asks it for its replication id. Both can block, so this starts a thread. If the check fails, the
+    /// holder keeps its connection, and the next refused renewal may start another check.
     fn check_master(&self, session: Duration) {
         let own = self.clone();
         let patience = (session / PATIENCE_PART).min(self.connect_timeout);
@@ -224,8 +224,8 @@ impl Connector {
             return self.target.route_within(slot, false, via.time_left(), via.cancellation());
         };
         self.target.route_within(slot, false, LOOKUP_PATIENCE, &UNCANCELLABLE).or_else(|error| {
-            // A new login is being tested, and the cluster may already refuse the current one its slot map. So try the URL's
-            // nodes.
+            // While a new login is being tested, the cluster may already refuse the old one, which is used to fetch the slot map.
+            // So try the nodes that the URL names.
             let seeds = login.and(self.target.cluster()).ok_or(error)?;
             Ok(seeds.iter().flat_map(|seed| seed.location.addresses()).flatten().collect())
         })

@@ -44,7 +44,7 @@ struct Readings {
 /// What one call remembers of its refused logins.
 pub(crate) struct LoginRetry {
     revision: u32,
-    /// When the refusals began, and the reading of the files that the call waits for.
+    /// When the server first refused the login, and the number of the request in `Readings` that the call waits for, if any.
     refused: Option<(Instant, Option<u64>)>,
     /// Whether the call is a former leader's campaign to be elected again.
     pub(crate) follows_term: bool,
@@ -103,10 +103,10 @@ impl Credentials {
         LoginRetry { revision: self.target.login().revision(), refused: None, follows_term: false }
     }
 
-    /// Returns how long to wait before another attempt, or `None` if new credentials cannot cure this error. When credentials are
-    /// rotated, the server may get the new ones before the client does. So every call waits for one reading of the files. A
-    /// waiter that has lost its connection keeps trying for `patience`. So does a former leader, whose term the rotation may have
-    /// ended.
+    /// Returns how long to wait before another attempt, or `None` to give up. When credentials are rotated, the server may get
+    /// the new ones before the client does. So every refused call waits until the credential files are read once more. A waiter
+    /// that has lost its connection keeps trying for `patience`. So does a former leader, which may have lost its lock through
+    /// the rotation.
     pub(crate) fn retry_after(
         &self,
         retry: &mut LoginRetry,

@@ -1,5 +1,6 @@
-//! The unused connections of a client, those of locks and those of observers. `pool_size` and `idle_timeout` limit them.
-//! Each kind takes over one of the other kind if it finds none of its own. Otherwise they would push each other out of a full pool.
+//! The unused connections of a client, those of locks and those of observers. `pool_size` and `idle_timeout` limit them. A lock
+//! that finds no connection of a lock takes one of an observer, and the other way round. Otherwise each would open a new
+//! connection, which would push the other's out of a full pool.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -18,8 +19,8 @@ pub(super) struct IdleConnections {
     target: Arc<Target>,
     pool_size: usize,
     idle_timeout: Duration,
-    /// The most recently used connection is last. Closing a lock's connection locks that connection's mutex, so unlock this one
-    /// first.
+    /// The most recently used connection is last. Unlock this mutex before closing a lock's connection, because closing locks
+    /// that connection's mutex.
     all: Mutex<Vec<Idle>>,
     /// Closes blocking connections after `idle_timeout`. The connection of a lock has its own timer.
     timer: Mutex<Option<Timer>>,

@@ -16,23 +16,24 @@ use crate::routing::router::SentinelRoutes;
 use crate::routing::{SentinelListener, Target};
 use crate::runtime::{KeepAlive, Task, Timer};
 
-/// While the sentinels do not confirm the master, connections with reservations are ended. This is how often to look for them.
+/// While the sentinels do not confirm the master, connections with reservations are ended. This is how often the monitor looks
+/// for further connections to end.
 const RECHECK: Duration = Duration::from_millis(100);
 
 pub(super) struct MasterMonitor {
     target: Arc<Target>,
     connections: Mutex<Vec<Weak<Connection>>>,
     followers: Mutex<Followers>,
-    /// The time at which the keep-alive thread checks the sentinels. `None` before the first connection and after the
-    /// end.
+    /// The time at which the keep-alive thread checks the sentinels. `None` before the first connection, and once the monitor has
+    /// ended.
     alarm: Mutex<Option<Timer>>,
 }
 
-/// The locks whose sessions follow `down-after-milliseconds`.
+/// The locks whose session timeout depends on the sentinels' setting `down-after-milliseconds`.
 #[derive(Default)]
 struct Followers {
     locks: Vec<Weak<dyn RequestObserver>>,
-    /// The latest lowest `down-after-milliseconds` of the sentinels. The locks are told when it falls.
+    /// The lowest `down-after-milliseconds` among the sentinels, as last seen. The locks are told when it falls.
     down_after: Option<Duration>,
 }
 

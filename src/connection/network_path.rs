@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-/// The time between two trial connections, unless the first has exposed a stale one.
+/// The least time between two trial connections. Once a connection has proved stale, the next trial may follow at once.
 const TRIAL_SPACING: Duration = Duration::from_secs(5);
 /// The least time between two replacements of unused connections on suspicion. This limits the extra load on a slow server.
 const SUSPICION_SPACING: Duration = Duration::from_secs(5);
@@ -17,7 +17,8 @@ const MARGIN: Duration = Duration::from_millis(20);
 pub(super) struct NetworkPath {
     /// The start of the latest successful login. A command that was sent earlier and still has no reply shows a stale connection.
     overtaken_before: Duration,
-    /// A login that will raise `overtaken_before` once the older connections have had their margin.
+    /// A recent login. Its start becomes `overtaken_before` once the older connections have had time for their replies: see
+    /// `MARGIN`.
     pending: Option<RecentLogin>,
     next_trial: Duration,
     next_suspicion: Duration,

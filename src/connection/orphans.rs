@@ -30,7 +30,8 @@ const AT_ONCE: usize = 256;
 /// For how long the thread tries to remove a period.
 const PERIOD_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How many nodes of a cluster are served at a time. Further nodes share the queue that has failed least.
+/// How many nodes of a cluster get a queue and a thread of their own. Removals for further nodes join the queue whose tries have
+/// failed least often.
 const THREADS: usize = 4;
 
 /// The entries that a client has to remove. Each server has a queue, so that a stalled one does not hold up the others.
@@ -141,7 +142,8 @@ impl Orphans {
         ))
     }
 
-    /// Returns the outcome for each entry. A slot that is moving must not hold up the others of its node.
+    /// Removes the entries, and returns a separate outcome for each. So if a node refuses one entry because its cluster slot is
+    /// moving, the other entries still count as removed.
     fn remove(&self, batch: &[Removal], patience: Duration) -> Vec<Result<()>> {
         let Some(Removal { names, .. }) = batch.first() else { return Vec::new() };
         let outcomes = RefCell::new(Vec::new());

@@ -288,7 +288,8 @@ impl Pool {
     }
 
     /// Joins on a new connection, which has to be established within `limit`. If locks share a connection, another thread may
-    /// have opened it already. A caller that `tries_again` fails at once if enough others already try this address in vain.
+    /// have opened it already. With `tries_again`, the caller would retry after a failure. It then gets an error without
+    /// connecting if many recent tries at this address have failed, so that waiters do not flood a server that is down.
     pub(crate) fn join_new(
         &self,
         address: &Address,

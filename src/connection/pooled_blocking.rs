@@ -1,4 +1,5 @@
-//! The unused connection of an observer, as the pool keeps it and as a lock hands it over.
+//! A blocking connection between two uses. It is either an observer's connection in the pool, or a lock's connection that is
+//! being handed to an observer.
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ pub(super) struct PooledBlockingConnection {
     pub(super) login: u32,
     /// The uptime since which the connection is unused.
     pub(super) since: Duration,
-    /// How long its latest question took, or its login if it comes from a lock. This estimates how long the next question takes.
+    /// How long the connection's latest query took, or its login if it comes from a lock. This estimates how long the next query
+    /// takes.
     pub(super) took: Duration,
 }

@@ -17,13 +17,13 @@ use crate::runtime::spawn;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// A witness stays open for this many round trips longer. A distant operator needs them to list the connections and end it.
 const OPERATOR_ROUND_TRIPS: u32 = 4;
-/// How long to wait after the witness has ended, before checking that the second connection still works. A restart or a proxy may
-/// not end both at the same moment.
+/// How long to wait after the witness has ended, before checking that another connection to the server still works. If a restart
+/// or a proxy has ended the witness, that connection ends too, but maybe a moment later.
 const AFTERMATH: Duration = Duration::from_millis(100);
 
 impl Pool {
-    /// Opens a witness on a thread of its own. If an operator ends the witness, this ends the holds and publishes a receipt.
-    /// `is_open` is dropped when the witness has ended.
+    /// Opens a witness on a thread of its own. If an operator ends the witness, this ends the holds and publishes a message that
+    /// tells the operator so. `is_open` is dropped when the witness has ended, which allows the next witness.
     pub(crate) fn witness(
         self: &Arc<Self>,
         names: Arc<Names>,

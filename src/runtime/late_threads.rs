@@ -1,5 +1,5 @@
-//! Starts threads whose work must not be dropped, and that have no caller to take an error. While the process is at its limit
-//! of threads, the keep-alive thread tries again and again.
+//! Starts threads whose work must not be lost, where no caller could handle a failure to start them. While the process is at its
+//! limit of threads, the keep-alive thread tries again and again.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

@@ -75,8 +75,8 @@ impl Waker {
         self.sleeps.store(true, Ordering::SeqCst);
     }
 
-    /// Sleeps until another thread wakes it, until a socket is ready for reading, or for writing where `write` is
-    /// `true`, or until the time is over. Can return early.
+    /// Sleeps until one of these happens: another thread calls `wake`, a socket can be read, a socket whose `write` is `true` can
+    /// be written, or `until` has come. Can return early.
     pub(crate) fn sleep(&self, sockets: &Sockets, write: [bool; 2], until: Option<Instant>) {
         let span = until.map(|until| until.saturating_duration_since(Instant::now()));
         let is_woken = await_any(sockets, write, Some(&self.pair.receiver), span);

@@ -227,7 +227,7 @@ impl<P: Transport> Session<P> {
         })
     }
 
-    /// Whether the client's next connections have to use RESP2, because the server garbles RESP3.
+    /// Whether the client's next connections have to use RESP2, because this server has a bug that corrupts its RESP3 replies.
     pub fn has_found_garbling(&self) -> bool {
         self.version.garbles_resp3()
     }
@@ -339,14 +339,14 @@ impl<P: Transport> Session<P> {
         self.inner.close();
     }
 
-    /// Returns the events since the last call, each with its attempt. Like the library's connection after each call, it also
-    /// passes the confirmed time on.
+    /// Returns the events since the last call, each with its attempt. Also updates [`confirmed`](Self::confirmed), as the
+    /// library's real connection does after each call.
     pub fn take_events(&mut self) -> Vec<(AttemptId, RequestEvent)> {
         self.inner.confirmed_at().into_iter().for_each(|at| self.confirmed.advance(at));
         std::mem::take(&mut lock(&self.events))
     }
 
-    /// Returns the confirmed time, for [`HoldStatus::joins_on`].
+    /// Returns the latest uptime at which the connection certainly worked, for [`HoldStatus::joins_on`].
     pub fn confirmed(&self) -> &Arc<AtomicUptime> {
         &self.confirmed
     }

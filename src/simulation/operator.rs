@@ -39,7 +39,7 @@ impl<'a, P: Transport> Operator<'a, P> {
         Self { until: world.now() + timeout, world, server, stream, owner: None }
     }
 
-    /// Does what `Client::view` does. `id` is unique.
+    /// Does what `Client::view` does. `id` names the observer's answer channel, so each query needs a different one.
     pub fn view(mut self, names: &Names, shape: Option<Shape>, id: u128) -> Result<View> {
         Observer::of(&mut self, names, id).view(names, shape)
     }

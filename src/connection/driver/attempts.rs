@@ -18,7 +18,8 @@ use crate::connection::session::{
 use crate::protocol::{Entry, Names};
 use crate::redis::transport::Stream;
 
-/// How long the replies to a release may stay unread. This is short, because a ping that arrived just before needs its pong.
+/// How long the replies to a release may stay unread. This is short, because a ping from just before the release may be unread
+/// too, and its sender waits for the pong.
 const UNREAD_AFTER_RELEASE: Duration = Duration::from_millis(250);
 /// How long the replies may stay unread after an attempt has stopped without a hold. No other member depends on them then.
 const UNREAD_AFTER_STOP: Duration = Duration::from_secs(1);
@@ -69,7 +70,8 @@ impl Connection {
         });
         let has_written = self.write_or_pass(&mut core, now);
         if let Ok(Some(reused_at)) = added {
-            // Write now, because `begin_doubt` times an owed reply, and with RESP2 none is owed before the write.
+            // Send the join now. `begin_doubt` measures how long a reply has been outstanding, and with RESP2 a reply counts as
+            // outstanding only once its command is written.
             if !has_written {
                 core.session.write(now);
             }
@@ -112,8 +114,8 @@ impl Connection {
         }
         let result = core.session.call(names, attempt, call, Instant::now);
         match call {
-            // With reservations, read the replies at once: a process that is about to exit may be waiting until its entry is
-            // removed.
+            // After a stop, the replies may stay unread, except with reservations: a process that is about to exit may be waiting
+            // to hear that its entry is removed.
             Call::Stop(_)
                 if !core.session.is_shared()
                     && core.session.has_no_locks()

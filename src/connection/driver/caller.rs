@@ -12,7 +12,7 @@ use crate::protocol::{Names, Phase};
 use crate::redis::transport::await_any;
 use crate::runtime::Waker;
 
-/// An acquire whose thread can serve the connection while it waits.
+/// An acquire whose thread can serve the connection while it waits: read the socket, and run the session's timers.
 pub(crate) trait Waiter {
     fn names(&self) -> &Names;
     fn attempt(&self) -> AttemptId;

@@ -47,7 +47,7 @@ pub(crate) struct Connection {
     /// `false` once the connection has ended, has refused a lock, or has a socket whose old login cannot be renewed. Every
     /// acquire reads this, so it is kept outside the mutex.
     takes_locks: AtomicBool,
-    /// Whether the keep-alive thread has waited in vain for the present owner of the mutex.
+    /// Whether `lock_unless_blocked` has waited in vain for the mutex's present owner. Its further calls then do not wait.
     was_blocked: AtomicBool,
     /// Whether the keep-alive thread has stopped watching the sockets and the timer, because it could not get the mutex.
     is_put_off: AtomicBool,
@@ -107,7 +107,7 @@ struct Core {
     learned: u8,
     /// Whether to close the connection as soon as no lock uses it.
     retired: bool,
-    /// How many calls in a row have left their write to the next one.
+    /// How many calls in a row have left their commands for another thread to write. See `write_or_pass`.
     put_off: u8,
     /// When the connection became idle after its last lock.
     idle_since: Option<Instant>,
@@ -225,15 +225,16 @@ impl Connection {
         .connected_in(limit);
         session.note_uptime(now, uptime);
         if let Some(id) = shared_as {
-            // Sets and semaphores share connections even without the option `shared_connection`. Their user may have no ACL rule
-            // for the connection's own channel, so only the option subscribes to it.
+            // Lock sets and semaphores share connections even without the option `shared_connection`. The server's ACL rules may
+            // then not allow the connection's own channel for health checks. So subscribe to that channel only with the option.
             session = session.shared(id, options.shared_connection, now);
         }
         let opening = Opening { sockets, uptime, learned, login, login_time: None };
         Self::of_session(keep_alive, to, session, opening, options, counters)
     }
 
-    /// Takes over the unused connection of an observer. The duration of its last question serves as the duration of its login.
+    /// Turns the unused connection of an observer into one for locks. `login_time`, which estimates how fast the server answers,
+    /// is set to the duration of the observer's last query.
     pub(super) fn adopt(
         keep_alive: &Arc<KeepAlive>,
         to: Destination,
@@ -390,7 +391,8 @@ impl Connection {
 /// limits, the wait grows with the time that the login took.
 const SHORTEST_WAIT: Duration = Duration::from_millis(200);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// An attempt that gives up makes other idle connections suspect only if it has waited this much longer than a login takes.
+/// An attempt that gives up on a silent reused connection must have waited this much longer than a login takes, before the client
+/// stops using its other idle connections. See `suspect_path`.
 const SUSPICIOUS: Duration = Duration::from_millis(20);
 
 /// A connection without locks has no health checks, so the next lock has to find out whether it still works.
@@ -416,8 +418,8 @@ impl Connection {
         Ok(Some(now))
     }
 
-    /// Hands an unused connection over to an observer. Waits for the replies to the last release about as long as the login took,
-    /// because a new connection would cost that much too, but not beyond `until`.
+    /// Hands an unused connection over to an observer. The replies to the last release have to arrive first. This waits for them
+    /// about as long as the login took, since opening a new connection would take that long too, and never beyond `until`.
     pub(super) fn hand_over(&self, until: Instant) -> Option<PooledBlockingConnection> {
         let login_time = self.lock().login_time.filter(|_| self.takes_locks())?;
         self.begin_reuse(&mut self.lock()).ok()?;

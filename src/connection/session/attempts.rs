@@ -29,12 +29,12 @@ pub enum Call {
     Stop(Stop),
     /// Release the lock. The result is `Released`.
     Release(Ask),
-    /// Like `Release(Ask::Never)`, for a member that has outlasted its hold. No job is left to give the connection back, so the
-    /// driver has to.
+    /// Like `Release(Ask::Never)`, for a member that has stayed on the lock channel after its hold, for a grace or a period. No
+    /// release is running that could return the connection to the pool, so the lock's driver does that after this call.
     Leave,
     /// Read what the server has sent so far. The result is `CaughtUp`.
     CatchUp,
-    /// Ask the server to store a period of this length, unless this connection has sent one.
+    /// Ask the server to store a period of this length, unless that was already asked on this connection.
     BeginPeriod(Duration),
     /// Remove the period that the writer with this id has sent.
     RemovePeriod(HolderId),
@@ -59,7 +59,8 @@ pub enum CallResult {
         stopped: Stopped,
         /// The error in case the server has not answered.
         no_answer: Error,
-        /// Words for the holder, in case the error says that the lock is taken. A driver that knows who holds replaces them.
+        /// How an error that says that the lock is taken describes the holder. The lock's driver replaces this general text if it
+        /// knows who holds the lock.
         holder: &'static str,
     },
     /// The release is sent.
@@ -80,9 +81,9 @@ pub enum Ask {
 }
 
 impl<T: Transport> Session<T> {
-    /// Adds a membership and lets it join. Fails without an effect if the connection has ended, if the server is
-    /// slow to confirm the last leave, if it has refused a leave of this lock, or if a waiter for the last lock may still reap
-    /// the connection.
+    /// Adds a membership and lets it join. Fails without adding it if the connection has ended, if the server is slow to confirm
+    /// the last leave, or if the server has refused a leave of this lock. Also fails if the connection answered a ping so late
+    /// that a waiter for its previous lock may still reap it.
     pub(crate) fn add(
         &mut self,
         mut membership: Box<Membership>,
@@ -105,8 +106,8 @@ impl<T: Transport> Session<T> {
             // The server has refused this lock's last leave here, so the lock needs a new connection. Other holds stay on this
             // one.
             self.is_superseded = true;
-            // End the connection now, if nothing else uses it. If it ended later, the new attempt could count its leftover member
-            // and get no pong from it.
+            // End this connection now, if nothing else uses it. Otherwise the attempt on the new connection could count this one
+            // as a member, and wait in vain for its pong once it has ended.
             self.end_if_superseded();
             return Err(why);
         }
@@ -133,7 +134,7 @@ impl<T: Transport> Session<T> {
         Ok(())
     }
 
-    /// Carries out a call for an attempt. The library and the simulator both come here.
+    /// Carries out a call for an attempt. Both the real connection and the simulator use this function.
     pub(crate) fn call(
         &mut self,
         names: &Names,
@@ -272,8 +273,8 @@ impl<T: Transport> Session<T> {
         clock: impl Fn() -> Instant,
     ) -> Stopped {
         let left = self.change(names, now, |channel, cx, ended| {
-            // Once the join is on its way, other members may count this one and wait for its pong. So the connection has to stay
-            // open.
+            // Once the join is sent, other members may count this member and wait for its pong. The connection then has to stay
+            // open, although the attempt ends.
             let may_be_counted = cx.stream.may_have_subscribed();
             (channel.stop(attempt, stop, cx, ended), may_be_counted)
         });

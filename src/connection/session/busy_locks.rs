@@ -9,9 +9,11 @@ use super::events::RequestEvent;
 
 /// How many locks are remembered at most. A wrong answer costs only round trips.
 const PLACES: usize = 32;
-/// A *mark* is one `u64`. These bits hold its time, in eighths of a second. The others hold a hash of the lock channel.
+/// A *mark* is one `u64` that records when a lock was found busy. These bits hold that time, in eighths of a second. The other
+/// bits hold a hash of the lock channel.
 const TIME: u64 = 0xffff_ffff;
-/// For how many eighths of a second a mark counts. After that, one acquire joins the lock channel to look again.
+/// For how many eighths of a second a mark is valid. After that, an acquire joins the lock channel to see whether the lock is
+/// still busy.
 const REMEMBERED: u64 = 16;
 
 /// What the recent acquires of one lock have met.

@@ -1,8 +1,9 @@
-//! One lock on one connection: its memberships of the lock channel, and the requests of this process.
+//! One lock on one connection: its memberships of the lock channel, and its requests. A *request* is one acquire of this process.
+//! A *membership* is the connection's part in the lock's protocol, on behalf of a request.
 //!
-//! At most one membership joins, waits or holds. Earlier memberships can still be leaving, until the server has
-//! confirmed that. On a shared connection, further readers can hold by the same membership. All other requests wait for
-//! it, in the order in which they came.
+//! At most one membership joins, waits or holds. Earlier memberships can still be leaving, until the server has confirmed that.
+//! On a shared connection, further readers can hold through the same membership. All other requests wait for that membership, in
+//! the order in which they came.
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -67,7 +68,8 @@ pub(super) struct ChannelState {
     waiting: VecDeque<Box<Membership>>,
     /// Whether `waiting` begins with readers that do not know yet whether they have to wait for the lock.
     has_undecided: bool,
-    /// Whether some requests in `waiting` are told their places only after the server has answered the last membership's claim.
+    /// Whether some requests in `waiting` have not been told their places in the queue yet. They are told when the server has
+    /// answered the last membership's claim, which shows whether a new master pauses.
     awaits_verdict: bool,
     /// The time at which the session's timers list this channel.
     pub(super) timer: Option<Instant>,
@@ -212,7 +214,8 @@ impl ChannelState {
         }
     }
 
-    /// Whether the last membership is a reader that does not know yet if it has to wait. Readers right after it share its result.
+    /// Whether the last membership is a reader that does not know yet if it has to wait. The readers that come directly after it
+    /// have to wait only if it does.
     fn follows_undecided(&self) -> bool {
         self.memberships.back().is_some_and(|last| last.is_undecided_reader())
     }
@@ -344,8 +347,8 @@ impl ChannelState {
             }
             Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
         };
-        // Keep a reap scan going for the next request, unless this one timed out before it had to wait: that shows a slow server,
-        // not a silent member.
+        // If a reap scan is running, keep it going for the next request. The exception is a request that timed out before it knew
+        // that it had to wait: that points to a slow server, and not to a silent member.
         let is_scan_wanted =
             self.next_wants_same_mode() && (stop == Stop::Cancel || stopped == Stopped::Waiting);
         let successor = self.take_successor();
@@ -372,13 +375,14 @@ impl ChannelState {
         stopped
     }
 
-    /// Whether a request waits for the last membership, and would wait for the same members.
+    /// Whether the next waiting request wants the same mode as the last membership. The same members then keep both out.
     fn next_wants_same_mode(&self) -> bool {
         let both = self.waiting.front().zip(self.memberships.back());
         both.is_some_and(|(next, last)| next.wants() == last.wants())
     }
 
-    /// The state of a request that waits for its turn to join. An undecided reader has that of the membership that it follows.
+    /// The state to report when the request at `at` in `waiting` is stopped. A reader that does not know yet whether it has to
+    /// wait takes its state from the last membership.
     fn state_of_waiting(&self, at: usize, now: Instant) -> Stopped {
         let follows = self.has_undecided && self.first_readers().nth(at).is_some();
         match self.memberships.back() {
@@ -436,7 +440,8 @@ impl ChannelState {
         }
     }
 
-    /// Ends the released requests that the server's answer to a command from the time `at` confirms.
+    /// Ends the requests that were released at `at` or earlier. The server has answered a command that was sent at `at`, which
+    /// proves that the connection worked until their release.
     fn confirm_released(&mut self, at: Time, ended: &mut Ended) {
         for (_, mut request) in self.released.extract_if(.., |(since, _)| *since <= at) {
             request.depart();
@@ -534,9 +539,9 @@ impl ChannelState {
             return requests.for_each(Request::yield_to_rival);
         }
         if let Some(input) = membership.read(channel, payload, legacy) {
-            // After a refused leave, the connection may be subscribed as both reader and writer. The asking reader then counts it
-            // as a reader, and expects no pong from it. An extra pong could complete its count before the holder has answered, so
-            // send none.
+            // After a refused leave, the connection may be subscribed as both reader and writer. A reader that pings the writers
+            // then counts this connection as a reader, and expects no pong from it. So send none: the asker would take it for one
+            // of the pongs that it expects, and could stop waiting before the holder has answered.
             if may_have_both_modes
                 && matches!(input, Input::Ping(Ping { audience: Audience::Writers, .. }))
             {
@@ -561,7 +566,8 @@ impl ChannelState {
                 request.notify(RequestEvent::Verified(sent));
             }
         }
-        // If this was the last pong that an abandoned member waited for, that member has left, and the next one can join.
+        // A member whose request has ended may have stayed to finish a reap scan. If this message was the last missing pong, that
+        // member has left, and the next one can join.
         self.admit_next(cx);
         // The message may say that a waiter of another process has given up, which lets the readers after it in.
         self.admit_readers(cx);
@@ -730,7 +736,7 @@ impl ChannelState {
             && self.memberships.iter().any(|later| later.earlier_mode.is_some())
     }
 
-    /// What the end of the connection would cost.
+    /// What this lock would lose if the connection ended: a hold, a place in the queue, or nothing.
     pub(super) fn stake(&self) -> Stake {
         let Some(last) = self.on_lock_channel() else { return Stake::Nothing };
         let is_held =
@@ -770,8 +776,8 @@ impl ChannelState {
     }
 }
 
-/// The state to report when a request stops after its contender has granted the lock, but before its hold has. The result must
-/// not blame other members if the delay is the server's.
+/// The state to report for a request that is stopped when no other member keeps it out, but its grant is still held back: by an
+/// entry, or by a missing reply. If the delay is the server's, the state must not say that the request waited for others.
 fn ungranted<T: Transport>(request: &Request, stream: &RespStream<T>) -> Stopped {
     if stream.delays_grants() {
         Stopped::Joining

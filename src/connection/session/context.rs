@@ -1,10 +1,10 @@
-//! What a session lends to its channels and memberships while they work.
+//! What a session passes to the methods of its channels and memberships.
 
 use std::time::Instant;
 
 use crate::redis::server::RespStream;
 
-/// The time of the present step, and the stream into which it queues its commands.
+/// The current time, and the stream in which commands for the server are queued.
 pub(super) struct Context<'a, T> {
     pub(super) now: Instant,
     pub(super) stream: &'a mut RespStream<T>,

@@ -39,8 +39,8 @@ pub enum RequestEvent {
     /// Another acquire has pinged this one, or waits after it on the connection. That acquire may have been refused because of
     /// this one.
     Met,
-    /// The request gets a subscription through which it may hold: its own, or that of another request on the connection. An
-    /// inquiry that was sent before this event may have missed that subscription.
+    /// The request may get the lock through a new subscription: its own, or that of another request on the connection. A count of
+    /// subscribers that was sent before this event may be out of date, so a semaphore repeats it.
     Joins,
     /// The attempt has failed.
     Failed(Error),
@@ -50,7 +50,7 @@ pub enum RequestEvent {
     Departed,
     /// The lock was released, but the connection ended before the server could confirm that it was held until then.
     Unconfirmed(Loss),
-    /// A verification that was sent at this time has come back.
+    /// A health check that the program asked for has come back. It was sent at this time.
     Verified(Instant),
     /// A foreign member comes next. The next acquire of this lock object has to wait until this time.
     BackOff(Instant),
@@ -81,7 +81,8 @@ pub enum WaitChange {
     Queued(usize),
     /// This number of waiters came first, but the request's turn came before `Queued` could be reported.
     Waited(usize),
-    /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.
+    /// The waiter has left the line, or no request of its own client comes before it any more. It does not know yet whether other
+    /// waiters still come first.
     Unqueued,
     /// A holder, or a waiter that came first, has left.
     Freed,
@@ -114,7 +115,7 @@ pub enum Orphan {
     },
 }
 
-/// What keeps a lock without a holder, with its end.
+/// What keeps others out of a lock that has no holder, and until when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// A period.
@@ -128,7 +129,8 @@ pub enum Obstacle {
 pub(crate) trait RequestObserver: Send + Sync {
     /// Reports an event of the request with this attempt.
     fn notify(&self, attempt: AttemptId, event: RequestEvent);
-    /// Reports the confirmed time of the connection, before an event that relies on it.
+    /// Reports the latest time at which the connection certainly worked. Called before an event that needs an up-to-date
+    /// deadline.
     fn confirm(&self, at: Time);
     /// What other clients may learn about the acquire, except when it began. `None` if they learn nothing.
     fn holder_info(&self) -> Option<HolderInfo>;
@@ -145,7 +147,8 @@ pub(crate) trait RequestObserver: Send + Sync {
     fn pause(&self, entry: &Entry) -> Duration;
     /// Whether the URL is known to lead to another master than this one. Begins a check of that if one is due.
     fn is_replaced(&self, master: &RefusingMaster<'_>, session: Duration, now: Instant) -> bool;
-    /// Reports that somebody asks for an eviction. That alone proves no right to it.
+    /// Reports that an operator asks the holders to give up the lock. Anybody can publish that request, so a witness has to prove
+    /// the operator's right first.
     fn asked_to_evict(&self, _eviction: Eviction) {}
     /// Reports that the sentinels' `down-after-milliseconds` may be lower now. Called without the connection's mutex.
     fn follow_setting(&self) {}

@@ -19,8 +19,8 @@ const SERIALS: u64 = 1 << 63;
 
 /// What a semaphore asks.
 pub enum Question {
-    /// Asks which of the channels have subscribers, and how many keys of each group exist. `is_of_crowd` marks a count that any
-    /// number of acquires may ask for at once, before they have a slot or the gate. Such a count gets a lower priority.
+    /// Asks which of the channels have subscribers, and how many keys of each group exist. `is_of_crowd` gives the count a lower
+    /// priority. It is set for counts that many acquires may ask for at once, which would otherwise delay the gate's holder.
     Count { channels: ChannelList, keys: Vec<Vec<String>>, is_of_crowd: bool },
     /// Asks what the entries of these slots say of their holders, and whether the semaphore is in a pause.
     Holders(Vec<Names>),
@@ -29,8 +29,8 @@ pub enum Question {
 }
 
 impl Question {
-    /// Questions that every newcomer asks get a low priority. Otherwise a crowd of newcomers would delay the permits of earlier
-    /// waiters. No question ranks above a join, because it would then overtake the join.
+    /// Questions that every new acquire asks get a low priority. Otherwise many new acquires would delay the permits of earlier
+    /// waiters. No question ranks above a join, because a question has to see the effect of the joins before it.
     fn priority(&self) -> Priority {
         match self {
             Self::Offers { step: OfferStep::Draw | OfferStep::Serve(1..), .. } => {
@@ -76,7 +76,7 @@ pub struct Counts {
     pub(crate) existing: Vec<usize>,
 }
 
-/// The answer to a question, or an offer. None comes if the connection ends.
+/// The answer to a question, or an offer. If the connection ends first, the inquirer gets no response.
 pub enum Response {
     Counts(Counts),
     Holders(Holders),
@@ -128,7 +128,8 @@ impl Inquiries {
         now: Instant,
     ) {
         let has_room = stream.has_room();
-        // The question has to wait if the window is full. With RESP2 it also waits for its socket's turn.
+        // The question has to wait in the send queue if too many bytes are unanswered. With RESP2 it may always have to wait,
+        // because the two sockets take turns.
         if (!has_room || stream.transports().count() > 1)
             && let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade)
         {

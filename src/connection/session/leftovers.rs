@@ -58,8 +58,8 @@ impl Leftovers {
         });
         leftover.channels.extend(leave.channels.iter().cloned());
         if leftover.channels.contains(names.channel()) {
-            // Leave both mode channels too, because a later join may have added the other one. A connection that is counted as a
-            // reader without being a member would make other readers overlook a writer.
+            // Leave the readers' and the writers' channel too, because a later join may have subscribed in the other mode. A
+            // connection that is counted as a reader without being a member would make other readers overlook a writer.
             let modes = [Mode::Shared, Mode::Exclusive];
             leftover.channels.extend(modes.map(|mode| names.mode_channel(mode).to_string()));
         }

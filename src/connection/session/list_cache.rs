@@ -90,10 +90,12 @@ pub(crate) struct ClientListCache {
     latest: Option<Arc<CachedClientList>>,
     fetch: Option<Fetch>,
     limit: ListLimit<Instant>,
-    /// The earliest time at which any waiter has planned to ask for a full list. The plan outlasts that waiter, unless the silent
-    /// members answer. Otherwise acquires that have no timeout, but are always cancelled early, would never reap a dead holder.
+    /// The earliest time at which any waiter has planned to ask for a full list. This time is kept when that waiter gives up, and
+    /// cleared when a list arrives or the silent members answer. Otherwise, if every acquire were cancelled before its own
+    /// planned time, no list would be fetched, and a dead holder would never be reaped.
     pub(super) planned_at: Option<Instant>,
-    /// When a separate connection last failed, or seemed to reach another server process than the waiters' do.
+    /// When a separate connection for the list last failed, or seemed to lead to a different server process than the waiters'
+    /// connections.
     pub(super) unreachable_at: Option<Instant>,
     /// Since when a connection with held locks has waited for another one to fetch the list. See `HOLDERS_WAIT`.
     offered_at: Option<Instant>,
@@ -141,7 +143,8 @@ impl ClientListCache {
         Some(via)
     }
 
-    /// Notes that the command goes out only now, after the login.
+    /// Notes when the `CLIENT LIST` command is really sent. That is later than `begin_fetch` if the connection had to log in
+    /// first.
     pub(super) fn note_sent(&mut self, now: Instant) {
         if let Some(fetch) = &mut self.fetch {
             fetch.since = fetch.since.max(now);

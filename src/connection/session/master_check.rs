@@ -1,5 +1,6 @@
-//! Finds out whether a plain URL leads to a new master, while the old one refuses renewals for lack of replicas. A holder
-//! must not leave its connection on suspicion: only its subscription keeps out members that do not see reservations.
+//! Finds out whether a URL without sentinels or a cluster leads to a new master, while the old master refuses to renew
+//! reservations for lack of replicas. A holder must not close its connection before that is certain, because only its
+//! subscription keeps out members that do not see reservations.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};

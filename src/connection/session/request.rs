@@ -58,7 +58,7 @@ struct Reserved {
     comeback: Option<Comeback>,
     /// The end of a new master's pause, before which the server makes no entry.
     pause_ends: Option<Instant>,
-    /// How many waiters come first, while that is kept from the acquire. See [`Request::tell_place`].
+    /// How many waiters come first, as long as the acquire has not been told. See [`Request::tell_place`].
     untold_place: Option<usize>,
     /// Whether the first claim waits for the reply to the join, because the join could not be sent at once.
     is_claim_put_off: bool,
@@ -78,7 +78,7 @@ struct BlockingEntries {
 pub(super) struct Member<'a> {
     pub(super) names: &'a Arc<Names>,
     pub(super) contender: &'a Contender,
-    /// Whether a grant needs a recent answer about the server's role.
+    /// Whether a grant needs a recent answer of the server that it is still the master.
     pub(super) needs_role: bool,
 }
 
@@ -145,9 +145,10 @@ impl Request {
         self.reserved.as_ref().map(|reserved| &reserved.entry)
     }
 
-    /// Notes that the master has confirmed the request's entry in this term.
+    /// Notes that the master has confirmed the request's entry. `term` identifies this master's time in office.
     pub(super) fn confirm_in(&mut self, term: &str) {
-        // Ignore a reply that arrives after the release was sent. The entry has to keep the term that the release has named.
+        // Ignore a reply that arrives after the release was sent. That command has named the entry's `term`, which must not
+        // change afterwards.
         if let Some(reserved) = self.reserved.as_mut().filter(|_| !self.hold.is_releasing()) {
             reserved.entry.confirm_in(term, self.hold.is_held() || reserved.comeback.is_some());
         }
@@ -180,8 +181,9 @@ impl Request {
             && self.pause_ends().is_none_or(|until| until <= now)
     }
 
-    /// Tells the acquire how many waiters come first. While a claim `is_undecided`, the number is kept for later. Otherwise an
-    /// acquire that does not wait would end as "locked" during a pause, in which nobody may hold the lock.
+    /// Tells the acquire how many waiters come first. With `is_undecided`, the server has yet to say whether a new master pauses,
+    /// and the number is kept for later. Otherwise an acquire that does not wait would end as "locked" during a pause, although
+    /// possibly nobody holds the lock.
     pub(super) fn tell_place(&mut self, ahead: usize, is_undecided: bool) {
         match &mut self.reserved {
             Some(reserved) if is_undecided => reserved.untold_place = Some(ahead),
@@ -423,8 +425,8 @@ impl Request {
         let fault = self.fault(why);
         self.report_end(Some((fault.reason, &fault.error)));
         let ends_connection = match &self.reserved {
-            // A failed return has nothing to protect on this connection. For any other hold the connection has to end, which
-            // keeps it open and silent for the grace.
+            // A holder whose return has failed holds nothing through this connection, so the connection can go on. For any other
+            // hold with a reservation the session has to end. Its socket then stays open and silent for the grace.
             Some(reserved) => reserved.comeback.is_none(),
             // An unshared connection has to end, because nobody returns it to the pool after a failed attempt.
             None => member.contender.shared_id().is_none(),

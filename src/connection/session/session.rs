@@ -267,8 +267,8 @@ impl<T: Transport> Session<T> {
 
     /// Ends the connection and all its requests.
     pub(crate) fn abort(&mut self, reason: LossReason, error: &Error) {
-        // For these reasons the sockets stay open during the grace. For the others, the subscriptions are already gone, or no
-        // thread is left to close the sockets later.
+        // For the loss reasons below, the sockets stay open during the grace, to keep the next holder out. For the other reasons,
+        // the subscriptions are already gone, or no thread is left to close the sockets later.
         let has_grace = matches!(
             reason,
             LossReason::Unresponsive
@@ -287,8 +287,8 @@ impl<T: Transport> Session<T> {
         self.channels.abort(reason, error, was_connected);
     }
 
-    /// Ends a superseded connection once it has nothing but refused leaves. During a long move of a cluster slot, each release
-    /// would otherwise leave one more connection open.
+    /// Ends a connection that takes no new attempts, once its only locks are those whose leave the server has refused. During a
+    /// long move of a cluster slot, each release would otherwise leave one more connection open.
     pub(super) fn end_if_superseded(&mut self) {
         if self.is_superseded
             && self.is_open()
@@ -656,7 +656,8 @@ impl<T: Transport> Session<T> {
         });
     }
 
-    /// Handles a health check that the node has refused.
+    /// Handles a health check that a cluster node has refused. With `slot_alone`, the node has lost only the checked lock's slot,
+    /// and the other locks stay.
     fn check_refused(&mut self, why: &Error, slot_alone: bool, now: Instant) {
         match self.checked.clone().filter(|_| slot_alone) {
             Some(names) => self.revoke(&names, None, (LossReason::Demoted, why), now),
@@ -811,7 +812,8 @@ impl<T: Transport> Session<T> {
                     return;
                 };
                 self.checked = Some(next.names().clone());
-                // Queue the check in that lock's lane. If the lock's leave overtook it, the check would never come back.
+                // Queue the check in order with that lock's other commands. If the lock's leave overtook the check, the check
+                // would never come back.
                 (Lane::of(next.names()), Commands::of(next.names()), next.presence_channel())
             }
         };

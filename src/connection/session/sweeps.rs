@@ -27,13 +27,14 @@ impl Sweeps {
         self.spent_until.is_none_or(|at| at <= now + BURST)
     }
 
-    /// Whether a waiter that was refused a sweep at this revision can learn something now.
+    /// Whether a waiter whose sweep the rate limit has refused should try again: other sweeps have found more connections since
+    /// the revision `refused_at`, or the limit allows a sweep again.
     pub(super) fn is_worth_a_try(&self, refused_at: u64, now: Instant) -> bool {
         self.revision != refused_at || self.has_room(now)
     }
 
-    /// Charges a sweep of this many channels to the rate limit. If the limit refuses it, returns the present revision, and the
-    /// connections that earlier sweeps have found, which the waiter counts in its place.
+    /// Charges a sweep of this many channels to the rate limit. If the limit refuses the sweep, returns the present revision and
+    /// the connections that earlier sweeps have found. The waiter then checks those connections instead of all.
     pub(super) fn book(&mut self, channels: usize, now: Instant) -> Option<(u64, Vec<Suspect>)> {
         if channels > MOST_FINDS && !self.has_room(now) {
             return Some((self.revision, self.finds.iter().copied().collect()));

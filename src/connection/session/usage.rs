@@ -27,7 +27,8 @@ pub struct HoldKind {
 }
 
 impl HoldKind {
-    /// Returns the id of a member or a connection with the timeouts encoded in it, and whether it can have a reservation.
+    /// Encodes two things in the id of a member or a connection: the timeouts, and whether it can have a reservation. Returns the
+    /// new id.
     pub fn announce_in(self, id: u128) -> u128 {
         if self.usage == Usage::Plain {
             self.timeouts.announce_unreserved_in(id)

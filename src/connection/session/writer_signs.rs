@@ -25,8 +25,8 @@ pub(super) struct WriterSigns {
 }
 
 impl WriterSigns {
-    /// Notes a ping. A writer counts as waiting for twice `unavailable`, because the first waiter pings once in that time, or for
-    /// as long as it announces that it may be silent.
+    /// Notes a ping. A writer counts as waiting for twice `unavailable` after its ping, because the first waiter pings once in
+    /// that time. If the writer's id announces that it may be silent for longer, that longer time applies.
     pub(super) fn note(&mut self, asker: &Asker, unavailable: Duration, now: Instant) {
         let silence = unavailable * 2;
         match asker {

@@ -2,7 +2,7 @@
 
 use crate::base::first_time::warn_once;
 
-/// Warns once in a process if another member of this lock channel has told a database other than the own one.
+/// Warns if another member of this lock channel reports a different database than `db`. Warns only once in a process.
 pub(super) fn compare(channel: &str, db: i64, other: Option<i64>) {
     if let Some(other_db) = other.filter(|other| *other != db) {
         warn_once!(

@@ -1,4 +1,4 @@
-//! Passes inputs to the holds of a membership: that of its own request, and those of the readers beside it.
+//! Passes inputs to the `Hold` state machines of a membership: that of its own request, and those of the readers that share it.
 
 use std::time::Instant;
 
@@ -123,7 +123,7 @@ impl Membership {
         self.tell(Some(request), Input::Leaves, cx);
     }
 
-    /// Serves another request from now on. Returns the previous one.
+    /// Makes the membership serve the request `next` from now on. Returns the request that it served before.
     pub(in crate::connection::session) fn pass_to<T: Transport>(
         &mut self,
         next: Request,
@@ -191,12 +191,13 @@ impl Membership {
         }
     }
 
-    /// Notes the time of another member with a reservation. A new master has to wait for the longest one.
+    /// Notes how long another member's reservation lasts. A new master has to pause for the longest such time.
     pub(super) fn meet(&self, announced: Time) {
         if self.needs_times() && !self.mutation().is(Mutant::OwnTimeOnly) {
             let (observer, entry) = (&self.request.observer, self.request.entry());
             observer.meet(entry.map_or(self.id(), |entry| entry.id), announced);
-            // Called only for its warning about the longer time, which would otherwise not appear until the next claim.
+            // `pause` is called only because it logs a warning if the other member's time is longer. Otherwise that warning would
+            // not appear until the next claim.
             entry.map(|entry| observer.pause(entry));
         }
     }
@@ -251,9 +252,9 @@ impl Membership {
         });
     }
 
-    /// Handles the ping of another holder that has returned. This member has to ping again before it holds, and gives back a
-    /// grant that it has not reported. So the returned holder's subscription keeps it out again, and not only the reservation.
-    /// `is_alone` says that no further request shares this membership.
+    /// Handles the ping of another holder that has returned. This member then has to ping again before it may hold, and gives
+    /// back a grant that the acquire does not know yet. That way it waits for the returned holder as a member, and is not kept
+    /// out by the reservation alone. `is_alone` says that no further request shares this membership.
     pub(in crate::connection::session) fn meet_returned<T: Transport>(
         &mut self,
         is_alone: bool,

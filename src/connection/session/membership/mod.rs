@@ -1,7 +1,8 @@
 //! One membership of a lock channel: a contender on a connection, and the request that it serves.
 //!
-//! A membership turns answers and messages of the server into inputs of the contender, and carries out its outputs. `holds`
-//! connects both to the machine that decides whether a grant counts, and `reaping` has the commands of a reap scan.
+//! A membership turns answers and messages of the server into inputs of the contender, and carries out the contender's outputs.
+//! `holds` connects the membership to the `Hold` state machine, which decides whether the contender's grant counts. `reaping` has
+//! the commands of a reap scan.
 
 mod databases;
 mod holds;
@@ -45,11 +46,11 @@ pub(crate) struct Membership {
     pub(super) request: Request,
     /// Marks the commands of this membership, so that the answers find it.
     owner: Owner,
-    /// The contender's time zero.
+    /// The instant from which the contender's times are counted.
     epoch: Instant,
     /// When the server answered the first join, or later made progress that depends on no other member.
     joined: Option<Instant>,
-    /// The database of the connection, from the first command on.
+    /// The number of the connection's database. Set when the membership sends its first command.
     database: i64,
     /// The server's id of the connection, if the login has told it.
     client_id: Option<u64>,
@@ -60,8 +61,8 @@ pub(crate) struct Membership {
     list_cache: Option<Arc<dyn SharedListCache>>,
     fault: Option<Fault>,
     usage: Usage,
-    /// Whether commands have relied on an old answer about the server's role. The grant then needs a recent answer, because the
-    /// server may have become a replica.
+    /// Whether commands were sent without asking the server again if it is still the master. The grant then has to wait for a
+    /// recent answer to that question, because the server may have become a replica.
     needs_role: bool,
     /// Whether a join was sent for which the lock's requests have not yet got `RequestEvent::Joins`.
     pub(super) has_untold_join: bool,
@@ -69,9 +70,9 @@ pub(crate) struct Membership {
     follows_events: bool,
     /// Whether the membership is subscribed to the channel of the waiting readers.
     is_waiting_reader: bool,
-    /// The mode of an earlier membership that was still leaving when this one joined, if that mode differs. This one then leaves
-    /// that mode's channel too, in case the server refuses the earlier leave. A connection that stayed a reader without being a
-    /// member would make other readers overlook a writer.
+    /// The mode of an earlier membership that was still leaving when this one joined, if that mode differs. When this membership
+    /// leaves, it also unsubscribes from that mode's channel, in case the server has refused the earlier leave. A connection that
+    /// is counted as a reader without being a member would make other readers overlook a writer.
     pub(super) earlier_mode: Option<Mode>,
     /// Whether the server has refused the leave, so that the connection is still on the lock channel.
     pub(super) is_leave_refused: bool,
@@ -83,9 +84,10 @@ pub(crate) struct Membership {
     /// Whether the contender has found that other members come first.
     is_queued: bool,
     writer_signs: WriterSigns,
-    /// The verifications that have not come back: the number of each, and when it was sent.
+    /// The verifications (health checks that the program asked for) that have not come back: the number of each, and when it was
+    /// sent.
     verifying: VecDeque<(u32, Instant)>,
-    /// When the verification was sent that has just come back.
+    /// If a verification has just come back: the time at which it was sent.
     verified: Option<Instant>,
     /// `None` until the first reap scan. Boxed, so that a membership that meets no silent member stays small.
     reaping: Option<Box<Reaping>>,
@@ -255,7 +257,8 @@ impl Membership {
 
     /// When the server answered the first join, or later made progress that depends on no other member. `None` before that.
     pub(super) fn joined(&self) -> Option<Instant> {
-        // While the request's place waits for the reply to a claim, the attempt still waits for the server, and not for others.
+        // With `reconnect`, the acquire is told its place in the queue only after the reply to a claim. Until then, the attempt
+        // counts as waiting for the server, and not for other members.
         if self.request.has_untold_place() { None } else { self.joined }
     }
 
@@ -268,8 +271,8 @@ impl Membership {
     pub(super) fn take_verified<T: Transport>(&mut self, cx: &mut Context<T>) -> Option<Instant> {
         let sent = self.verified.take()?;
         cx.stream.note_returned(sent, cx.now);
-        // If the process was stopped, the same read may have held a ping that is now answered too late, or the deadline may have
-        // passed. The verification then proves nothing, and the loss is reported after this read.
+        // If the process was suspended, the deadline may have passed, or a ping may have been answered so late that a waiter is
+        // about to reap the connection. The verification then proves nothing, and the loss is reported after this read.
         let deadline = Deadline::after(cx.stream.confirmation.confirmed(), self.timeouts);
         let is_over = cx.stream.confirmation.is_reapable()
             || deadline.has_passed(cx.stream.timeline.time(cx.now));
@@ -470,8 +473,8 @@ impl Membership {
         cx: &mut Context<T>,
     ) -> Option<Input> {
         use resp::Answer;
-        // These replies are steps between the contender's grant and the hold's. They count as progress of the server, not as
-        // waiting for other members.
+        // Once no other member keeps this one out, the grant may still need these replies. Count each as progress of the server,
+        // so that the time before it is not taken for a wait for other members.
         if matches!(
             answer,
             Answer::KeysChecked(Ok(KeyCheck::Clear)) | Answer::Alive | Answer::Token(_)
@@ -479,8 +482,8 @@ impl Membership {
         {
             self.joined = Some(cx.now);
         }
-        // If there are other members, send the postponed claim now, to learn whether they only wait for a pause to end. A member
-        // that is alone claims with its grant.
+        // If the first claim was postponed and there are other members, send it now. Its reply shows whether they only wait for a
+        // new master's pause to end. A member that is alone sends its claim when the contender grants the lock.
         if let Answer::Joined { members, line, .. } = answer
             && self.request.put_off_claim(false)
             && (members > 1 || line > 0)
@@ -488,7 +491,8 @@ impl Membership {
             self.tell(None, hold::Input::Starts, cx);
         }
         Some(match answer {
-            // In a cluster, a count of zero means that the slot has just moved away. With RESP2, the other socket reports that.
+            // The count includes this member. So in a cluster, zero means that the slot has just moved away and the subscription
+            // has ended. Ignore the count: with RESP2, the news of that end arrives on the other socket.
             Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,
             Answer::Joined { members: 2.., .. } if self.usage == Usage::Returning => {
                 self.ask_for_rivals(cx);
@@ -622,7 +626,8 @@ fn is_of_holder(payload: &[u8]) -> bool {
 
 /// Whether this answer shows that a member on the lock channel is alive and stays there.
 fn is_alive(payload: &[u8]) -> bool {
-    // Waiters of an earlier release send other messages to the line's channels. Those are no sign of life.
+    // Earlier versions of this library send messages of this form to the line's channels. They come from waiters in the line, and
+    // so say nothing about the members on the lock channel.
     if payload.starts_with(br#"{"line":"#) {
         return false;
     }
@@ -672,9 +677,9 @@ impl Membership {
                         self.tell_within(&mut commands, input, cx);
                     }
                     let after = hold::Input::after(&output);
-                    // A member that leaves an entry behind stays silent, so that others check the keys again. After a refused
-                    // leave it has to answer, or the asker would reap the connection. That is safe: such an asker checks the keys
-                    // after the entry was stored.
+                    // A member that leaves an entry behind sends no pong. The others then miss an answer, repeat their key
+                    // checks, and find the entry. After a refused leave the member has to answer, or the asker would reap the
+                    // connection. That is safe, because such an asker's key check comes after the entry was stored.
                     let is_silent = matches!(output, Output::Pong { .. } | Output::Leave)
                         && !self.is_leave_refused
                         && self.request.hold.is_silent(cx.stream.timeline.time(cx.now));
@@ -693,9 +698,9 @@ impl Membership {
         cx.stream.keep(commands);
     }
 
-    /// Tells the next waiter in the line this member's id, before this member leaves the line for a seat. With RESP2, a round
-    /// trip passes between that leave and this member's own call. Another member could call the next waiter meanwhile, which with
-    /// a slower clock would pick a lower id and go first.
+    /// Tells the next waiter in the line this member's id, so that it joins with a higher one. This happens before this member
+    /// leaves the line for a seat, because with RESP2 a round trip passes until this member calls that waiter itself. If another
+    /// member called it meanwhile, a waiter with a slower clock would pick a lower id, and get the lock first.
     fn tell_successor(&self, commands: &mut Commands) {
         if let (Phase::Waiting, Some(own)) = (self.phase(), self.contender.ticket())
             && !self.contender.is_visiting()
@@ -722,7 +727,8 @@ impl Membership {
         }
     }
 
-    /// Lets these commands rely on an earlier answer about the server's role, because no grant is likely to follow them.
+    /// Lets these commands go out without asking the server again whether it is the master, if it was asked recently. No grant is
+    /// likely to follow them. If one does, `needs_role` makes it wait for a fresh answer.
     fn put_off_role(&mut self, commands: &mut Commands) {
         (commands.role_age, self.needs_role) = (self.contender.timing().unavailable, true);
     }
@@ -752,8 +758,8 @@ impl Membership {
             Output::LeaveForLine { known } => {
                 commands.leave(&self.channels());
                 self.clear_name(commands);
-                // The leave has also ended a visitor's subscriptions in the line. Renew them in the same batch, or a call could
-                // skip it.
+                // The leave has also ended a visitor's subscriptions in the line. Renew them in the same batch, or a call to a
+                // free seat could skip this waiter.
                 if self.is_visitor {
                     commands.subscribe(&self.line_channels());
                 }
@@ -796,8 +802,8 @@ impl Membership {
             Output::LookForTurn => commands.look_for_turn(names),
             Output::Pong { .. } if is_silent => {}
             Output::Pong { to, answer } => {
-                // A visitor hides its ticket. Other members would take it for a called waiter, and have the next waiter follow
-                // it.
+                // A visitor leaves its ticket out of the pong. Otherwise the other members would take it for a waiter that was
+                // called to a seat, and would make the next called waiter queue after it.
                 let hides_ticket = self.is_visitor && trigger == Trigger::LockChannel;
                 let ticket = self.contender.ticket().filter(|_| !hides_ticket);
                 let (channel, payload) =
@@ -808,7 +814,8 @@ impl Membership {
                         &payload,
                         (trigger == Trigger::LockChannel).then(|| self.timeouts.reap_after()),
                     ),
-                    // A ping can name any channel, even one on which this user may not publish.
+                    // The asker has named an answer channel that does not belong to the lock. This user may lack the right to
+                    // publish there, so a refusal must not count as a fault of the connection.
                     ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
                 }
             }
@@ -867,8 +874,8 @@ impl Membership {
         self.has_untold_join = true;
         self.is_waiting_reader = false;
         let names = &self.owner.names;
-        // Other members take a connection with this name for a member that is on the lock channel, or about to join
-        // it.
+        // Name the connection, so that a reap scan can find it. Other members take a connection with this name for a member that
+        // is on the lock channel, or about to join it.
         if self.contender.shared_id().is_none() {
             commands.set_name(names.client_name(self.contender.id()));
         }
@@ -901,8 +908,8 @@ impl Membership {
         }
     }
 
-    /// Sends a liveness check: a ping as an observer. The pongs come to the channel of this waiter's ticket, or of its block of
-    /// tickets.
+    /// Sends a liveness check: a ping as an observer. The pongs come to the channel of this waiter's ticket. After a long wait
+    /// they come to a channel that sixteen neighbouring tickets share, so that one check serves all their waiters.
     fn ask_alive_channel(&self, commands: &mut Commands) {
         if let Some((asked, ticket)) = self.contender.liveness_check() {
             self.ask_as_observer(asked, Names::ticket_token(ticket), commands);
@@ -1057,7 +1064,8 @@ impl Membership {
         self.abandoned.is_some()
     }
 
-    /// Tells the ended request that its entry is removed, if the server has answered a command sent at that time or later.
+    /// Tells the ended request that its entry is removed, once the server has answered a command that was sent with the removal
+    /// or after it. `sent` is when the answered command was sent.
     fn confirm_abandoned(&mut self, sent: Time) {
         if let Some(abandoned) = &mut self.abandoned
             && abandoned.unreserved_at.take_if(|at| *at <= sent).is_some()
@@ -1066,7 +1074,7 @@ impl Membership {
         }
     }
 
-    /// Lets a request that has just become the next one know whether members are silent.
+    /// If other members still do not answer, stores that news again, for the request that has just become the next one.
     pub(super) fn repeat_silence(&mut self) {
         if let Some(abandoned) = &mut self.abandoned
             && self.contender.suspects_silence()

@@ -9,7 +9,7 @@ pub(super) enum Trigger {
     /// The attempt begins and has claimed nothing, so its commands can still be withdrawn.
     Start,
     Timer,
-    /// A message on the lock channel. A reap scan may wait for the pong.
+    /// A message on the lock channel. If it is a ping, its sender may reap this connection unless the pong comes in time.
     LockChannel,
     Other,
 }

@@ -59,7 +59,8 @@ impl Membership {
         self.reaping().noted.pop_front().filter(|_| is_old).map(Input::LongSilent)
     }
 
-    /// Removes the note that this connection is silent. Returns `false` if the message does not report one.
+    /// Handles the message that a waiter has stored a note about this connection's silence: removes that note. Returns `false`
+    /// for any other message.
     pub(in crate::connection::session) fn remove_note<T: Transport>(
         &self,
         channel: &[u8],
@@ -173,8 +174,8 @@ impl Membership {
         self.reaping().lists.push_back(ListById { number, clients });
     }
 
-    /// Completes a list with a count of its connections' presence channels. The reply comes after all pongs that the server has
-    /// by then, so a member that has answered in time does not look silent.
+    /// Asks which of the listed connections are subscribed to their presence channels. The reply arrives after all pongs that the
+    /// server has received by then, so a member that has answered in time does not look silent.
     pub(super) fn confirm(&mut self, number: u32, list: Vec<Listed>, commands: &mut Commands) {
         commands.after_messages();
         self.count_presence(&list, commands);
@@ -192,7 +193,7 @@ impl Membership {
             return self.end_list(number, None);
         };
         if text.lines().count() > clients.len() {
-            // The server ignores the ids, so each such list would be a full one.
+            // The reply has more connections than were asked for. So the server ignores the ids, and sends a full list each time.
             self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
         }
         let list = ClientList::read(&text);
@@ -222,8 +223,8 @@ impl Membership {
     }
 
     fn end_list(&mut self, number: u32, list: Option<Vec<Listed>>) -> Option<Input> {
-        // Take the reservation times from the ids on the list. Claims alone may miss a silent holder: a claim reads only some
-        // entries, and not every join comes with a claim.
+        // Learn from the listed ids how long the other members' reservations last, for a new master's pause. Claims alone may
+        // miss a silent holder: a claim reads only some entries, and not every join comes with a claim.
         let times = list.iter().flatten().filter_map(|one| self.time_in(one.suspect.id()?));
         if let Some(longest) = times.max() {
             self.meet(longest);
@@ -268,14 +269,15 @@ pub(super) fn present(mut list: Vec<Listed>, followed: &[bool]) -> Vec<Listed> {
     list
 }
 
-/// How long to wait for the next full list after one that showed no new member. The wait grows, because a subscriber without a
-/// member's name is never found, and would otherwise cost the server lists all the time.
+/// How long to wait for the next full list after one that showed no new member. The wait grows, because no list can identify a
+/// subscriber whose connection lacks a member's name. Such a subscriber would otherwise cause full lists without end.
 const AFTER_MISS: Backoff = Backoff::from_millis(1_000, 16_000);
-/// Up to this many shared connections go straight on a scan's first list, without a sweep (see `sweeps.rs`). That saves a short
-/// attempt a second scan.
+/// If a full list has at most this many shared connections, all of them count as candidates, without a sweep (see `sweeps.rs`) to
+/// find those on the lock channel. That saves a second scan, for which a short attempt may have no time.
 const FEW_SHARED: usize = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// When a full list serves as a scan's second list, up to this much time for fetching it does not count towards its age.
+/// When a full list confirms a scan's suspects, its age counts from its arrival, but at the latest from this long after it was
+/// requested.
 const DELIVERY: Duration = Duration::from_secs(1);
 
 /// A waiter looks in the list cache for members whose ids it does not know.
@@ -411,8 +413,8 @@ impl Membership {
         search.found = list;
     }
 
-    /// Makes a scan's second list on a server that cannot list by id. That takes a full list that was asked for at `since` or
-    /// later, when the suspects' time to answer was over.
+    /// Confirms a scan's suspects on a server that cannot list connections by id. This needs a full list that was requested at
+    /// `since` or later, which is after the suspects' time to answer had run out.
     fn relist(&mut self, since: Instant, now: Instant, commands: &mut Commands) {
         let (name, number) = (self.connection_name(), self.reaping().list);
         let counts = |cached_list: &Arc<CachedClientList>| {
@@ -471,8 +473,9 @@ impl Membership {
         Some(cached_list)
     }
 
-    /// Gives a short attempt back the time that it has waited for the list cache. Otherwise a TLS handshake or a distant server
-    /// could use up every attempt before it leaves a note. This happens twice at most, because a scan needs no more full lists.
+    /// Gives a short attempt back the time that it has waited for a full list. Otherwise a TLS handshake or a distant server
+    /// could make every attempt time out before it has stored a note about the silent member. The time is given back twice at
+    /// most, because a scan needs at most two full lists.
     fn discount_wait(&mut self, since: Instant, now: Instant) {
         if self.reaping().discounts < 2 {
             self.reaping().discounts += 1;

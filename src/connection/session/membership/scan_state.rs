@@ -19,8 +19,8 @@ pub(super) struct Reaping {
     pub(super) counts: VecDeque<Presence>,
     /// The user and the database of this connection.
     pub(super) account: Option<Account>,
-    /// The connections on the latest list that have this one's user and database. Only they get notes, because others may be
-    /// unable to remove them.
+    /// The ids of the connections on the latest list that have the same user and database as this connection. Notes are stored
+    /// only about them, because another connection may be unable to remove its note when it answers again.
     pub(super) with_same_keys: Vec<u64>,
     /// The suspects for which the server has yet to say whether their note is old enough for a reap.
     pub(super) noted: VecDeque<Suspect>,
@@ -52,13 +52,13 @@ pub(super) struct Search {
     pub(super) next_look: Option<Instant>,
     /// If the rate limit has refused this waiter a sweep: the revision of the client's `Sweeps` at that time.
     pub(super) refused_sweep: Option<u64>,
-    /// The demand that the session has yet to pass on.
+    /// The waiter's request for a new full list, until the session passes it on to the list cache.
     pub(super) demand: Option<Demand>,
     /// The growing time between demands for a full list. `None` until a demanded list has shown no new member.
     pub(super) gap: Option<Backoff>,
     /// The earliest time for the next demand, after a full list that showed no new member.
     pub(super) next_demand: Option<Instant>,
-    /// Since when the scan waits for a full list as its second list.
+    /// Since when the scan waits for a full list that confirms its suspects, on a server that cannot list connections by id.
     pub(super) relists_since: Option<Instant>,
 }
 
