@@ -1,4 +1,4 @@
-//! The client: it makes locks, and asks the server single questions.
+//! The client: it makes locks, and sends queries that need no lock, such as a ping.
 
 use std::os::fd::RawFd;
 use std::sync::Arc;
@@ -104,8 +104,8 @@ impl Client {
         Ok(Lock::new(LockCore::new(pool, handle, names), &self.lingering))
     }
 
-    /// Makes a lock object that consists of several locks. The first `built` parts are made at once, the others at their first
-    /// use.
+    /// Makes a lock object that consists of several inner locks, as a semaphore or a lock set does. The first `built` inner locks
+    /// are made at once, the others at their first use.
     pub(crate) fn composite(
         &self,
         pool: &Arc<Pool>,
@@ -134,7 +134,8 @@ impl Client {
         self.pool.flush(timeout.min(MAX_SPAN), &self.cancellation)
     }
 
-    /// For the command: the end of a message about a pause, which names `fixed_server` if the URL could have it.
+    /// For the command: advice to append to a message about a new master's pause. It suggests `fixed_server` if that URL
+    /// parameter could avoid the pause, and is empty otherwise.
     #[doc(hidden)]
     pub fn pause_hint(&self) -> &'static str {
         pause_hint(self.target().may_be_fixed())
@@ -202,8 +203,8 @@ impl Client {
         self.sharing.get_or_init(|| Box::new(self.pool.sharing()))
     }
 
-    /// The pool for this number of new locks with these options. Locks that linger keep their connections even after they are
-    /// dropped, so beyond a few they share one. Otherwise many periods would use up the descriptors.
+    /// Chooses the connection pool for this number of new locks. With `linger`, a lock keeps its connection until its period
+    /// ends, even after it is dropped. So only a few such locks get their own, or many periods would use up the file descriptors.
     pub(crate) fn pool_for(&self, locks: usize, options: &LockOptions) -> &Arc<Pool> {
         let lingers = options.linger && !options.hold_at_least.is_zero();
         if lingers && !self.lingering.has_room_for(locks) {
@@ -238,8 +239,8 @@ impl Client {
         names.map_err(Error::invalid)
     }
 
-    /// Runs `talk` over a new connection, to the first address that works. Tries again elsewhere if a cluster
-    /// redirects it or has changed. It cannot be cancelled, so an eviction does not stop halfway.
+    /// Runs `talk` over a new connection, to the first address that works. Tries again elsewhere after a cluster's redirect or a
+    /// change of its nodes. The call cannot be cancelled, so that the eviction of a holder does not stop halfway.
     pub(crate) fn converse<T>(
         &self,
         slot: Option<u16>,

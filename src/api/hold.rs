@@ -176,7 +176,8 @@ impl<'a> Hold<'a> {
     }
 }
 
-/// Releases a grant and gives its period back, if the future is dropped before it has returned the `Hold`.
+/// Guards an async acquire. If its future is dropped after the grant but before it returns the `Hold`, this releases the lock and
+/// removes its period.
 struct Unseen<'a> {
     lock: &'a Lock,
     id: HoldId,

@@ -23,7 +23,8 @@ use crate::protocol::Mode;
 /// A [semaphore](crate::Client::semaphore) and a [lock set](crate::Client::lock_set) are objects of this type too.
 pub struct Lock {
     pub(super) core: Arc<dyn Lockable>,
-    /// Keeps the client's lingering members on their lock channels while this object lives. Set only with `hold_at_least`.
+    /// After a release, a member may stay on the lock channel until its period ends. This reference keeps such members of the
+    /// client there while this object lives, even if the client is dropped. Set only with `hold_at_least`.
     _lingering: Option<Arc<LingeringLocks>>,
 }
 
@@ -63,7 +64,8 @@ impl Lock {
         &self.handle().tally
     }
 
-    /// Ends a hold whose job has not started. If its own connection cannot remove the period, another one has to.
+    /// Ends a hold whose job has not started, and removes its period. If the hold's connection is gone, this waits until another
+    /// connection has removed the period.
     pub(crate) fn end_unused(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
         self.begin_end_unused(only).wait()
@@ -87,8 +89,8 @@ impl Lock {
         })
     }
 
-    /// Waits up to 2 s for the removal of reservations and unused periods, which the end of the process would cut short. Fails if
-    /// one may stay. For the command.
+    /// For the command, before it exits: waits up to 2 s until the server has removed the lock's old reservations and unused
+    /// periods. An exit would interrupt the removal. Fails if an entry may still be on the server.
     #[doc(hidden)]
     pub fn await_removals(&self) -> Result<()> {
         Operation::removals(&self.core.parts()).wait()
@@ -250,9 +252,10 @@ impl Lock {
         self.end_nowait(None)
     }
 
-    /// Releases a lock whose job has not started, and gives its period of
-    /// [`hold_at_least`](crate::LockOptions::hold_at_least) back, so that another client can run the job. It does that also
-    /// without a connection, as after a loss. Only then it waits, up to 2 s. The period of a shared hold stays: it may be another reader's too.
+    /// Releases a lock whose job has not started, and removes its period of [`hold_at_least`](crate::LockOptions::hold_at_least),
+    /// so that another client can run the job. If the lock has no connection, as after a loss, the call waits up to 2 s for
+    /// another connection to remove the period. Otherwise it does not wait. The period of a shared hold stays, because it may be
+    /// another reader's too.
     ///
     /// # Errors
     /// As [`release`](Self::release).
@@ -330,7 +333,8 @@ impl Lock {
         self.core.certainty()?.left.filter(|_| self.handle().generation.is_ours())
     }
 
-    /// Whether a writer waits for this lock, which a reader holds. `pl_lock_writer_waits` has the rules.
+    /// Whether a writer waits for this lock, which this object holds as a reader. Also `true` if the server has to be asked and
+    /// does not answer within `timeout`. See `pl_lock_writer_waits` for the details.
     #[doc(hidden)]
     pub fn writer_waits(&self, timeout: Duration) -> bool {
         self.core.parts().iter().any(|part| part.writer_waits(timeout))
@@ -341,8 +345,9 @@ impl Lock {
         self.handle().set_tag(tag);
     }
 
-    /// Says that the next acquire is a campaign after a lost term, for a program with its own loop of campaigns. If the
-    /// server refuses the login, that acquire waits up to `connect_timeout` for new credentials, as a waiter does.
+    /// For a program that runs its own leader election: says that the leader has lost this lock, and that the next acquire tries
+    /// to get it back. If the server refuses the login, that acquire waits up to `connect_timeout` for new credentials, as a
+    /// waiter does.
     pub fn note_lost_term(&self) {
         self.handle().note_lost_term();
     }
@@ -412,8 +417,8 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // The check cannot be in `close`: another thread's close may still be running there, and a second call has to wait for
-        // the callbacks too. In `drop`, an earlier close is certainly over.
+        // `close` itself must not skip a closed lock: another thread may still be closing it, and both calls have to wait for
+        // running callbacks. In `drop`, an earlier close is certainly over.
         if !self.handle().is_closed() {
             self.close();
         }

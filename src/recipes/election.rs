@@ -93,8 +93,9 @@ impl Election {
         self.lock.is_held()
     }
 
-    /// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is
-    /// released. It does not wait if the call comes from that callback, or from one for which that callback waits.
+    /// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released. To avoid
+    /// a deadlock, it does not wait if it is called from that callback, or from another callback that the first one is waiting
+    /// for.
     pub fn resign(&self) {
         if self.lock.check_process().is_err() {
             return;

@@ -13,7 +13,8 @@ use crate::protocol::{Mode, Names};
 /// The most names that a lock set can have.
 pub const MAX_SET_NAMES: usize = 256;
 
-/// A set with up to this many names has a connection for each, as single locks do. portalocker cannot reap a shared connection.
+/// A set with up to this many names has a connection for each, as single locks do, so that Python's portalocker can reap its
+/// members. Larger sets share a connection, which portalocker cannot reap.
 const FEW_NAMES: usize = 4;
 /// How many locks a set asks for at once after a wait. Few, because it gives up the later ones whenever it has to wait again.
 const AFTER_WAIT: usize = 4;
@@ -97,8 +98,8 @@ struct InOrder {
     patience: Duration,
     fails_when_locked: bool,
     step: Step,
-    /// Until when a set that does not wait asks again for a refused lock. The set may have refused a rival set at a later lock
-    /// while that rival refused it here. Without a retry both would fail; by this time the rival has given up its locks.
+    /// Until when a set that does not wait asks again for a refused lock. Two sets can each hold a lock that the other needs, and
+    /// without a retry both would fail. By this time, a rival that has failed has given up its locks.
     insists_until: Option<Instant>,
 }
 
@@ -242,8 +243,8 @@ impl Batch {
                 // Try this lock again once all earlier ones are held. A rival set may have had it only briefly, as a part of its
                 // batch.
                 Err(_) => {
-                    // Rivals that met us at this lock were refused by its holder, not by this set. So they are no reason to
-                    // insist.
+                    // Forget the rivals that have found us at this lock. Its holder has refused them, not this set, so they are
+                    // no reason to set `insists_until`.
                     parts.take_met(at);
                     self.cut(parts, at);
                 }

@@ -18,15 +18,15 @@ use crate::protocol::{Entry, Names};
 use crate::redis::transport::Address;
 use crate::runtime::{KeepAlive, Task, Waker};
 
-/// How long `begin_acquire` serves the connection on the calling thread, before the keep-alive thread takes over.
+/// How long `begin_acquire` reads and writes the connection on the calling thread, before the keep-alive thread takes over.
 const BRIEF_WAIT: Duration = Duration::from_millis(3);
-/// How long a waiting thread polls for the reply to its join before it sets up a waker. A time shorter than the kernel's timer
-/// tick would make each join set a hardware timer.
+/// How long a waiting thread polls only its socket for the reply to its join, before it sets up a waker by which other threads
+/// can interrupt it. A time shorter than the kernel's timer tick would make each join set a hardware timer.
 const JOIN_WAIT: Duration = Duration::from_millis(12);
-/// The time before its deadline in which an acquire makes its last attempts.
+/// An attempt that begins less than this time before the acquire's timeout counts as its last one; see `tries_again`.
 const LAST_TRIES: Duration = Duration::from_millis(500);
 
-/// How long the thread that drives a job may block.
+/// How long the calling thread may block while it works on a `Job`: an acquire, a release or upkeep.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
     /// Never.
@@ -133,15 +133,16 @@ fn login_change(core: &LockCore, error: &Error, is_waiter: bool) -> Option<Login
         .map(LoginChange::NewCredentials)
 }
 
-/// Whether a join may skip asking the router. With `reconnect`, the client first has to know how long a failover takes, and that
-/// the sentinels vouch for the master.
+/// Whether a join may use an open connection without first looking up the server's address. With `reconnect`, that look-up is
+/// needed until the client knows a cluster's node timeout, or the sentinels have confirmed the master.
 fn is_prepared(core: &LockCore) -> bool {
     !core.handle.options.reconnect || core.pool.target().knows_overlap()
 }
 
 fn resolve(core: &LockCore) {
     let target = core.pool.target();
-    // Start the keep-alive thread before the router starts its threads. Near a limit on threads, they could take the last one.
+    // The router looks up addresses on threads of its own. Start the keep-alive thread first: if the process is near its limit on
+    // threads, the router could otherwise take the last one.
     if !target.is_direct()
         && let Err(error) = KeepAlive::get()
     {
@@ -187,8 +188,8 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     }
 }
 
-/// Whether the acquire will make another attempt if this join fails. If so, the pool may refuse to connect to an address at which
-/// others keep failing. A last attempt always connects, so that no acquire ends with the error of another.
+/// Whether the acquire will make another attempt if this join fails. If so, the pool may skip an address at which other
+/// connections keep failing, and return their error. A last attempt always connects, so that an acquire ends with its own error.
 fn tries_again(core: &LockCore, plan: &Join) -> bool {
     plan.deadline.is_none_or(|deadline| {
         let now = Instant::now();
@@ -231,7 +232,7 @@ fn serve(core: &LockCore, plan: &Join, reader: ReplyReader, caller: Caller) {
     connection.serve(&Serving { core, attempt: plan.attempt }, service);
 }
 
-/// An attempt whose thread serves its connection.
+/// An attempt whose calling thread reads and writes the connection itself, in place of the keep-alive thread.
 struct Serving<'a> {
     core: &'a LockCore,
     attempt: AttemptId,
@@ -262,9 +263,10 @@ impl Watcher for Waker {
 }
 
 impl LockCore {
-    /// Whether the keep-alive thread might have to wait for a suspended caller.
+    /// Whether a thread of the program is suspended, for example by a debugger, while it has the mutex of a connection that this
+    /// lock may use. The keep-alive thread must not wait for that mutex, because it serves all other locks too.
     pub(super) fn is_blocked(&self) -> bool {
-        // Use the options, not the machine's settings: the suspended caller may have locked the machine's mutex too.
+        // Read the options, not the state machine's settings: the suspended thread may have the state machine's mutex too.
         let usage = if self.handle.options.reconnect { Usage::Reserving } else { Usage::Plain };
         let kind = Some(HoldKind { timeouts: self.handle.options.timeouts(), usage });
         self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked())

@@ -1,7 +1,8 @@
-//! Callbacks that can be removed safely: they are never called after that.
+//! The program's callbacks. Once a callback has been removed, it is never called again.
 //!
-//! Dropping a callback also runs code of the program, which must not happen on the keep-alive thread. So that thread keeps no
-//! reference to a callback that it has fired. A closed lock keeps none either, because that thread may be the one that drops it.
+//! Dropping a callback runs code of the program, which must not happen on the keep-alive thread. So that thread keeps no
+//! reference to a callback after passing it to the callback thread. A closed lock keeps no callbacks either, because the
+//! keep-alive thread may be the one that drops the lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, TryLockError};

@@ -47,8 +47,8 @@ pub enum EventKind {
     Reaped(Option<String>),
     /// An acquire has a problem with the server and continues. Reported once for each kind of problem.
     Trouble(Error),
-    /// This number of events was dropped, because the queue was full. They are `Reaped` and `Trouble`. A result or a
-    /// loss gives way only to a later one of the same lock, if the program acquires again without fetching it.
+    /// This number of `Reaped` and `Trouble` events was dropped, because the queue was full. A result or a loss is dropped only
+    /// if the program acquires the lock again without fetching it, and a later one of that lock replaces it.
     Overflow(u64),
     /// A line of the log. Only the queue that the C interface has for the log gets these.
     #[doc(hidden)]

@@ -40,8 +40,8 @@ pub(crate) struct Handle {
     whole: Option<Arc<Handle>>,
     tag: AtomicUsize,
     closed: AtomicBool,
-    /// Whether the present acquire, or else the next, follows a leader's loss. If its login is refused, it waits for new
-    /// credentials.
+    /// Whether the present acquire, or else the next one, is that of a leader that has just lost this lock. If the server refuses
+    /// the login, that acquire waits for new credentials instead of failing.
     follows_term: AtomicBool,
     latest_hold: AtomicU64,
     pub(crate) on_wait: OnceBox<fn(WaitReason<'_>)>,
@@ -57,8 +57,8 @@ struct Reports {
     outlet: Option<Outlet>,
     /// The losses of recent holds. A release that names the hold removes its entry.
     lost_holds: BTreeMap<HoldId, Loss>,
-    /// The errors that parts have reported during the present acquire. Every waiting part meets them, but the program is told
-    /// once.
+    /// The kinds of error that a composite's inner locks have reported during the present acquire. Several of them often get the
+    /// same error, and the program should be told only once.
     troubles: Vec<Status>,
 }
 

@@ -8,8 +8,8 @@ use super::lock_core::LockCore;
 use crate::base::mutex::lock;
 use crate::base::pruning::push_weak;
 
-/// How many locks that may linger get connections of their own. Further ones share, so that periods cannot use up the
-/// descriptors.
+/// How many lingering locks of a client may have connections of their own. Further ones share a connection, so that many periods
+/// cannot use up the file descriptors.
 const OWN_CONNECTIONS: usize = 8;
 
 /// The client and its lock objects with `hold_at_least` own this list. When the last owner is dropped, the lingering members

@@ -37,15 +37,17 @@ pub(crate) struct LockCore {
     pub(super) status: HoldStatus,
     /// Wakes the keep-alive thread for this lock. Runs only while that thread has a job to drive.
     pub(super) alarm: Alarm,
-    /// The acquire that the keep-alive thread drives. A thread keeps this locked while it drives, before any connection's mutex.
+    /// The acquire that the keep-alive thread works on. A thread keeps this mutex locked while it works on that acquire, and has
+    /// to lock it before the mutex of any connection.
     pub(super) started: Mutex<Option<HoldId>>,
-    /// How long this lock's reservations last. While it is kept here, the client's other lock objects include it in their pauses.
+    /// How long this lock's reservations last. While this `Arc` lives, the client's other lock objects know that time, and make a
+    /// new master's pause long enough for this holder to return.
     pub(super) own_time: Mutex<Option<Arc<Duration>>>,
-    /// Whether another acquire has met this lock's member, since a recipe last called `take_met`.
+    /// Whether another acquire has found this lock's member on the lock channel since the last call of `Parts::take_met`.
     pub(super) was_met: AtomicBool,
     /// Whether this lock has subscribed anew, since a recipe last called `take_joined`.
     pub(super) has_joined: AtomicBool,
-    /// Locked after the mutex of a connection.
+    /// A thread that needs both has to lock the connection's mutex first, and this one second. The other order could deadlock.
     inner: Mutex<Inner>,
     changed: Condvar,
 }
@@ -54,7 +56,8 @@ pub(super) struct Inner {
     pub(super) machine: Machine<Arc<Connection>>,
     /// The address for the next new connection: the first one that the latest look-up has returned.
     pub(super) server: Option<Address>,
-    /// How many facts about logins the client knew when the acquire last checked. A new fact justifies another attempt.
+    /// How many of two facts the client knew when the acquire last checked: that the server needs RESP2, and that it is a cluster
+    /// node. The login that discovers one fails, so the acquire tries again if the number has changed.
     pub(super) login_facts: u8,
     /// Tracks the refused logins of the present acquire.
     pub(super) login_retry: LoginRetry,
@@ -62,7 +65,7 @@ pub(super) struct Inner {
     pub(super) watcher: Option<Weak<dyn Watcher>>,
     /// Why the removal of an unused period has failed. Kept until `await_removals` returns it.
     pub(super) unremoved: Option<Box<Error>>,
-    /// When the latest count was sent that found no waiting writer.
+    /// When `writer_waits` last asked the server and found no waiting writer. Earlier pings of writers need no new question.
     pub(super) no_writer_at: Option<Instant>,
     sleepers: usize,
     /// The alarms of started verifications and releases. They are woken like the threads that sleep.
@@ -238,7 +241,7 @@ impl LockCore {
         }
     }
 
-    /// Reports a pause that a recipe has learned of, and not this lock's own acquire.
+    /// Reports a new master's pause that the semaphore has learned of by its own question, outside this lock's acquire.
     pub(super) fn report_pause(&self, until: Instant) {
         self.announce(&Notice::Blocked(Obstacle::Pause(until)), self.id());
     }
@@ -319,7 +322,8 @@ impl LockCore {
         }
     }
 
-    /// Tells the tally of waits, stalls and returns. Parts do this too, because their composite does not see these notices.
+    /// Updates the statistics for waits, server outages and returns. The inner locks of a semaphore or a set do this too, because
+    /// the outer lock object does not see their notices.
     fn count(&self, inner: &mut Inner, notice: &Notice) {
         let tally = &self.handle.tally;
         match *notice {

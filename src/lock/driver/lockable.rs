@@ -30,7 +30,8 @@ pub(crate) trait Lockable: Send + Sync + 'static {
     fn start_here(self: Arc<Self>, mode: Mode, wait: Wait) -> Result<bool> {
         self.start(mode, wait, None).map(|_| false)
     }
-    /// Cancels the acquire. One that was begun by `start` and is named by `only` has ended on return, perhaps with a grant.
+    /// Cancels the acquire. If `only` names an acquire that `start` has begun, that acquire is over when this call returns. It
+    /// may have got the lock before the cancel.
     fn cancel(&self, only: Option<HoldId>);
 
     /// `None` if the lock is not held. Does not wait.
@@ -39,7 +40,8 @@ pub(crate) trait Lockable: Send + Sync + 'static {
     fn check(self: Arc<Self>, until: Option<Instant>) -> Operation;
     /// The single locks of the hold. Without a hold, all single locks that the object has built.
     fn parts(&self) -> Vec<Arc<LockCore>>;
-    /// Adds the object's single locks to the client's list of those that may linger, including parts that are built later.
+    /// Registers the object's single locks, including those that are built later, in the client's list of locks that may stay on
+    /// their lock channels for a period after their release.
     fn report_parts_to(&self, lingering: &Arc<LingeringLocks>) {
         self.parts().iter().for_each(|part| lingering.add(part));
     }
@@ -48,8 +50,8 @@ pub(crate) trait Lockable: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Removes the periods of a grant whose job has not started, and returns whether it had any. Without `only`, the lock has to be
-    /// held or lost. The period of a reader stays: it may be another's too.
+    /// Removes the periods of a grant whose job has not started, and returns whether it had any. Without `only`, the lock has to
+    /// be held or lost. A reader's period stays, because other readers may rely on the same period.
     fn give_period_back(&self, only: Option<HoldId>) -> bool;
     fn release(self: Arc<Self>, only: Option<HoldId>, how: Release) -> Operation {
         let is_other = only.is_some_and(|hold| hold != self.handle().latest_hold());

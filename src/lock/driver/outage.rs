@@ -7,7 +7,8 @@ use crate::base::error::{Error, Status};
 
 /// After this time without a first answer, the server counts as unresponsive.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(500);
-/// How long an outage is remembered after an acquire has ended. The next acquire needs a moment to meet the outage itself.
+/// How long an outage is remembered after an acquire has ended. Otherwise the server would look healthy until the next acquire
+/// has failed to reach it too.
 const REMEMBERED_FOR: Duration = Duration::from_millis(250);
 
 /// A span of time in which acquires have had no answer from the server. Usually it lasts for one round trip.

@@ -1,4 +1,5 @@
-//! One lock as a lock object. Most functions begin a job of its machine, and drive it or leave it to the keep-alive thread.
+//! A single lock as a lock object. Most functions begin a `Job` of its state machine, such as an acquire or a release, and then
+//! either carry it out or leave it to the keep-alive thread.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -32,7 +33,8 @@ impl LockCore {
         let mut inner = self.inner();
         let hold = self.handle.begin(wait, |hold, wait| {
             let mut contention = self.pool.busy_locks.contention(self.names.channel(), uptime);
-            // Recipes rely on meeting their rivals on the lock channel.
+            // With `crowd`, an acquire that does not wait may give up without joining the lock channel. The inner locks of a set
+            // or a semaphore have to join, because that is how competing sets and semaphores notice each other.
             contention.crowd &= !self.handle.is_part();
             inner.machine.expect(contention);
             inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())

@@ -21,10 +21,10 @@ pub(crate) struct Tally {
 
 #[derive(Default)]
 struct State {
-    /// How many callers wait for their turn.
+    /// How many threads of a binding wait for their turn at this lock object.
     callers: u64,
     is_closed: bool,
-    /// How long the caller of the next acquire has waited for its turn.
+    /// How long the thread that makes the next acquire has waited, inside its binding, for its turn at this lock object.
     turn: Option<Duration>,
     acquire: Option<Acquire>,
     unanswered: Option<Unanswered>,
@@ -155,7 +155,7 @@ impl Tally {
         }
     }
 
-    /// Counts a caller that waits for its turn.
+    /// Counts a thread that begins to wait, inside a binding, for its turn at this lock object.
     pub(crate) fn caller_comes(&self) {
         let mut state = lock(&self.state);
         if !state.is_closed {
@@ -164,7 +164,8 @@ impl Tally {
         }
     }
 
-    /// Notes that a waiting caller makes the next acquire. The two count as one, and the caller's wait is added to the acquire's.
+    /// Notes that a binding's thread has got its turn at the lock object, and makes the next acquire. The statistics count its
+    /// wait and that acquire as one acquire, and add their times.
     pub(crate) fn caller_has_turn(&self, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {
@@ -173,7 +174,7 @@ impl Tally {
         }
     }
 
-    /// Counts the outcome of a caller that has stopped waiting without making an acquire.
+    /// Counts the outcome of a binding's thread that has stopped waiting for its turn at the lock object, and makes no acquire.
     pub(crate) fn caller_ends(&self, status: Status, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {
@@ -182,7 +183,8 @@ impl Tally {
         }
     }
 
-    /// Counts all waiting callers as cancelled, because the binding cannot report their end after the close.
+    /// Counts all of a binding's threads that still wait for their turn as cancelled: after the close, the binding cannot report
+    /// how their waits end.
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);
         state.is_closed = true;

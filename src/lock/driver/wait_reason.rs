@@ -1,4 +1,4 @@
-//! Why an acquire waits, if that is no ordinary holder.
+//! The unusual reasons for which an acquire waits: a new master's pause, or silent members.
 
 use std::time::Duration;
 

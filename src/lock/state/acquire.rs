@@ -21,11 +21,11 @@ use crate::protocol::{HolderId, Mode, Stop};
 /// for example.
 const CONNECT_PER_ADDRESS: Duration = Duration::from_secs(1);
 
-/// How soon a try is repeated if this lock object's own old reservation may be what has refused it.
+/// How soon a refused attempt is repeated if an old reservation of this same lock object may have caused the refusal.
 const AFTER_ORPHAN: Duration = Duration::from_millis(20);
 
-/// If an acquire is cancelled after its join was unanswered for this long, the router is told to doubt the master. Some programs
-/// end all their acquires by cancels, and would otherwise keep asking a dead master.
+/// If an acquire is cancelled after its join was unanswered for this long, the client checks whether the master has changed. Some
+/// programs cancel their acquires before any timeout, and would otherwise keep asking a dead master.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(100);
 
 /// What a lock object remembers of its latest attempt, in every state.
@@ -43,7 +43,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// The random part of the next id. The odd stride repeats no number, and keeps ids far apart.
+    /// Returns the random part of the next id. Adding a large odd number repeats no value, and keeps the ids far apart.
     pub(super) fn draw(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         self.random
@@ -59,7 +59,7 @@ pub(super) struct Acquire<C> {
     /// The start time, which goes into the id of every attempt. So the acquire keeps its place in the queue after a restart.
     arrival: Arrival,
     expected: Expected,
-    /// How many addresses the server has, and how many of them this round has tried.
+    /// How many addresses the server has, and how many of them were tried. After the last one, the count starts over.
     addresses: usize,
     tried: usize,
     /// How many new connections the acquire has opened. Up to `Settings::hops`, it follows a cluster's redirect at once.
@@ -212,7 +212,8 @@ impl<C: Clone> Acquire<C> {
                     // The server has answered the join, so it serves this lock.
                     Stopped::Undecided | Stopped::Waiting => false,
                     Stopped::Joining if error.status() == Status::Cancelled => {
-                        // On a shared connection, the attempt may have waited for another lock object, and not for the server.
+                        // `ahead` is set if the attempt has waited for another lock object on its shared connection. The delay
+                        // then says nothing about the server.
                         self.wait.ahead.is_none()
                             && self.policy.attempt_elapsed(cx.now) >= SUSPICIOUS_SILENCE
                     }
@@ -371,7 +372,8 @@ impl<C: Clone> Acquire<C> {
     ) -> Next {
         if let Some(LoginChange::OtherLogin) = login_change {
             return match error.status() {
-                // Another acquire has changed the login. Keep this error, to report it if no time is left for a retry.
+                // The client has just learned that the server needs another kind of login, so retry. Keep this error, to report
+                // it if no time is left for the retry.
                 Status::Locked | Status::Timeout | Status::Unresponsive => {
                     self.policy.postpone(error, cx.now)
                 }
@@ -411,8 +413,8 @@ impl<C: Clone> Acquire<C> {
     }
 }
 
-/// Whether this failure may mean that the lock has moved to another node. A doubt is costly: no lock of the client joins at that
-/// node until a new connection has asked the cluster for its slots.
+/// Whether this failure may mean that the lock has moved to another node. `true` is costly: no lock of the client then joins at
+/// the old node until a new connection has asked the cluster for its hash slots.
 fn doubts_topology(status: Status) -> bool {
     use Status::*;
     !matches!(status, Locked | Timeout | Cancelled | Fence | TooManyFiles)

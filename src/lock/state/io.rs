@@ -17,9 +17,9 @@ pub struct HoldId(pub u64);
 /// The present time.
 #[derive(Clone, Copy)]
 pub struct Now {
-    /// By the clock of timers.
+    /// The time for timers and the timeouts of acquires.
     pub instant: Instant,
-    /// By the clock of deadlines, which keeps running while the computer sleeps.
+    /// The time for the deadlines of holds. Unlike `instant`, it keeps running while the computer sleeps.
     pub uptime: Duration,
 }
 
@@ -36,7 +36,7 @@ pub enum Job {
 
 /// What the driver has to do next for a job. `C` is a connection. The answer is [`Input::Woken`] unless it says otherwise.
 pub enum Action<C> {
-    /// Wait until a call of the machine returns `true`, or until this time.
+    /// Wait until this time, or until a method of `Machine` returns `true`, which means that the state has changed.
     Wait(Option<Instant>),
     /// The job is over. The connection, if there is one, can serve another lock.
     End(Result<()>, Option<C>),
@@ -57,7 +57,8 @@ pub enum Action<C> {
         /// Whether the lock may be at another server than the client believes.
         doubts_topology: bool,
     },
-    /// Tell the router that the master may have changed, before each try to return. The connection is that of the failed try.
+    /// Before each try to return: make the client check whether the master has changed. The connection is that of the previous
+    /// try.
     DoubtMaster(Option<C>),
     /// Close a connection that may be broken.
     Discard(C),
@@ -88,7 +89,7 @@ pub enum Input {
 /// A change of the login that justifies another attempt, even after an error that would end the acquire.
 #[derive(Clone, Copy, Debug)]
 pub enum LoginChange {
-    /// The client has just found out that the server needs another login.
+    /// The client has just found out that the server needs another kind of login: with RESP2, or as a cluster node.
     OtherLogin,
     /// New credentials may be there after this time.
     NewCredentials(Duration),
@@ -147,6 +148,7 @@ pub enum Notice {
 /// Notices and actions that the driver has not fetched yet.
 pub(super) struct Outbox<C> {
     pub(super) notices: VecDeque<Notice>,
-    /// Actions for [`Job::Upkeep`]. They are queued because their thread must not call a connection, or overtake a return.
+    /// Actions for [`Job::Upkeep`] to carry out later, in order. The thread that causes one may not be allowed to call a
+    /// connection, or its call could overtake a holder's return that is under way.
     pub(super) chores: VecDeque<Action<C>>,
 }

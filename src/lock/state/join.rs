@@ -15,7 +15,7 @@ use crate::protocol::{Contender, Entry, Hold, HolderId, Mode, Timing};
 pub struct Join {
     /// The attempt.
     pub attempt: AttemptId,
-    /// The timeouts and the usage that the connection must have.
+    /// The hold's timeouts, and whether it has a reservation or returns. Locks share a connection only if these are equal.
     pub kind: HoldKind,
     /// How long a new connection to the first address may take. `None` if only an open one will do.
     pub connect_within: Option<Duration>,
@@ -34,12 +34,13 @@ pub(super) enum Purpose {
     Return { comeback: Comeback, entry: Box<Entry>, random: u64 },
 }
 
-/// What recent acquires of this lock have met. The next contender expects the same, and chooses its first command by that.
+/// What recent acquires of this lock have found: waiters in the line (`line`), or several members (`crowd`). The next attempt
+/// expects the same, and chooses its first command to suit that.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Expected {
     pub(super) line: bool,
     pub(super) crowd: bool,
-    /// Whether foreign members take turns.
+    /// Whether waiters have recently backed off to let a foreign member get the lock.
     pub(super) turn: bool,
 }
 

@@ -26,8 +26,8 @@ use crate::connection::session::{
 use crate::protocol::hold::{Deadline, Storage};
 use crate::protocol::{Entry, HoldTimeouts, HolderId, Mode, Mutant};
 
-/// For how long after a turn of foreign members an acquire checks for another turn before it joins. While such members wait, a
-/// turn comes every few seconds.
+/// For how long after a back-off for foreign members an acquire checks, before it joins, whether another one is under way. While
+/// foreign members wait, there is a back-off every few seconds.
 const TURNS_REMEMBERED: Duration = Duration::from_secs(10);
 
 /// One lock object. `C` is a connection.
@@ -171,10 +171,10 @@ impl<C: Clone> Machine<C> {
         !self.is_latest(Some(hold)) || self.acquiring().is_none_or(Acquire::has_news)
     }
 
-    /// Tells the next acquire whether other lock objects of the client have just found a line or a crowd at this lock.
+    /// Tells the next acquire what the client's recent acquires of this lock have found: waiters in the line, or several members.
     pub fn expect(&mut self, Contention { line, crowd }: Contention) {
         self.expected.line |= line;
-        // A try that expects a crowd may give up without joining, and would then not learn of a pause or of a period's end.
+        // With `crowd`, an acquire that does not wait may give up without joining. It would miss a pause, or a period's end.
         self.expected.crowd = crowd && !self.settings.reconnects() && !self.settings.has_periods;
     }
 
@@ -267,7 +267,7 @@ impl<C: Clone> Machine<C> {
             returning.give_up(connection.clone(), attempt, &mut self.outbox.chores);
         }
         if reason != Stay::Grace {
-            // A reader can acquire again in its own period. Earlier members can leave then, since this one keeps others out.
+            // A reader can hold again during its own period. Members that stay for its earlier holds can leave: this one stays.
             self.end_lingering(now.instant);
         }
         self.late_leaves.push(LateLeave { connection, attempt, at, reason, grace_ends: None });
@@ -275,7 +275,7 @@ impl<C: Clone> Machine<C> {
         Ok(None)
     }
 
-    /// Ends a job that nobody can drive any more.
+    /// Ends a job with an internal error when no thread can carry it on, for example because the keep-alive thread cannot start.
     pub fn abort(&mut self, job: Job, why: &str, now: Instant) {
         let error = Error::new(Status::Internal, why);
         match (job, &self.state) {
@@ -615,7 +615,8 @@ impl<C: Clone> Machine<C> {
     }
 
     fn renew(&mut self, at: Duration, now: Now) -> bool {
-        // The session took its time before it read the reply, so check again: a hold past its deadline must not come back.
+        // The session checked the deadline before it read this renewal, and the process may have stalled in between. So check
+        // again: a hold that is past its deadline must not come back.
         if !self.is_overdue(now) {
             self.member.confirmed = self.member.confirmed.max(at);
             self.outbox.notices.push_back(Notice::Renewed(at));
@@ -723,7 +724,8 @@ impl<C: Clone> Machine<C> {
         let grace_ends = match self.settings.timeouts {
             _ if self.settings.mutant == Some(Mutant::ExpireWithoutGrace) => now.instant,
             HoldTimeouts::Session { .. } => self.end_of_grace(now.instant),
-            // Without a session timeout other losses have no grace, since nobody could ensure one. An expiry can have it.
+            // Without a session timeout, a loss has no grace, because waiters could reap the holder during it. At the time limit
+            // the holder is still connected, so it can keep the lock for the default grace.
             HoldTimeouts::Checks { .. } => now.instant + GRACE,
         };
         self.lose_and_stay(limit.loss(), grace_ends, self.lingers_until(now));
@@ -760,8 +762,8 @@ impl<C: Clone> Machine<C> {
     }
 }
 
-/// What a lock object does for its period: it begins it, sends it again, stays a member for it, and gives it back.
-/// A period outlasts connections, so the lock object remembers it: to send it after a return, or remove it if the job never starts.
+/// The period of `hold_at_least`. A period outlasts connections, so the lock object remembers it: to send it to the server again
+/// after a return, or to remove it if the program's job never starts.
 impl<C: Clone> Machine<C> {
     /// Begins a period for a hold that has none, and returns the call that sends it.
     pub fn begin_period(
@@ -790,7 +792,7 @@ impl<C: Clone> Machine<C> {
     }
 
     /// Ends the period of a grant whose work has not started. Without `only`, the lock has to be held or lost. Returns `None` if
-    /// there is no period to end, and else the call that removes it, if the hold still has a connection.
+    /// there is no period to end. Otherwise returns the call that removes it, or `Some(None)` if the hold has no connection.
     pub fn give_period_back(
         &mut self,
         only: Option<HoldId>,

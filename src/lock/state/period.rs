@@ -7,13 +7,14 @@ use crate::protocol::HolderId;
 use crate::protocol::hold::Storage;
 
 pub(super) struct Period {
-    /// An uptime.
+    /// When the period ends, on the clock of `Now::uptime`.
     ends: Duration,
     /// The member ids under which the period was sent, one for each connection. The server's entry names one of them.
     pub(super) senders: Vec<HolderId>,
     /// `None` until the server has answered.
     pub(super) storage: Option<Storage>,
-    /// Whether the member stays on the lock channel after the release. Not for `portalock run`, which delays its release.
+    /// Whether the member stays on the lock channel after the release, until the period ends. `false` for `portalock run`, which
+    /// itself decides when to release.
     pub(super) defers_release: bool,
 }
 

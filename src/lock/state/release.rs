@@ -109,7 +109,7 @@ impl<C: Clone> Releasing<C> {
             self.is_spare = matches!(stopped, Stopped::Held | Stopped::Unproven);
             self.until = Some(match (self.how, stopped) {
                 (Release::Confirmed(until), Stopped::Unproven) => until,
-                // The connection has ended, but another one removes the reservation, and that confirms the release.
+                // The connection has ended. Another connection removes the reservation, and its success confirms the release.
                 (Release::Confirmed(until), Stopped::Ended) if settings.reconnects() => until,
                 // Wait for the whole session timeout: a delay that the hold would survive must not make its release a loss.
                 (Release::Plain, Stopped::Unproven) => {

@@ -24,7 +24,7 @@ pub(super) struct RetryPolicy {
     deadline: Option<Instant>,
     /// Extends the deadline for the first attempt.
     first: Option<FirstAttempt>,
-    /// The time limit of a single attempt. It counts from the start, and anew from the end of each of the `pauses`.
+    /// The timeout of an acquire with only one attempt. It counts from the start, and anew after each pause of a new master.
     patience: Duration,
     pauses: Pauses,
     /// When the current attempt began.
@@ -34,14 +34,14 @@ pub(super) struct RetryPolicy {
     before: Option<Error>,
 }
 
-/// The time for the first attempt. It can exceed the deadline while the server shows progress.
+/// The time limit of the first attempt. It can exceed the acquire's timeout while the server keeps answering.
 #[derive(Clone, Copy)]
 struct FirstAttempt {
-    /// How long the server may take for each step.
+    /// How long the server may take for each step of the attempt, such as a look-up or a reply.
     step: Duration,
-    /// When the time for the first attempt ends, even if the server still shows progress.
+    /// When the attempt began, or when the server last completed a step of it.
     stepped: Instant,
-    /// When the time ends, even if the server shows progress.
+    /// When the first attempt has to end, even if the server keeps answering.
     end: Instant,
 }
 
@@ -62,11 +62,11 @@ pub(super) enum Next {
 }
 
 impl RetryPolicy {
-    /// Begins an acquire. `patience` limits a single attempt: it is enough to connect, and to receive the answers of
-    /// all members, or to give up on them.
+    /// Begins an acquire. `patience` is the timeout if there is only one attempt: enough to connect, and to receive the answers
+    /// of all members or give up on them.
     ///
-    /// The first of several attempts has the same time, as long as each step of the server takes at most `step`.
-    /// Otherwise a timeout shorter than the way to the server would end every acquire.
+    /// With a shorter timeout, the first attempt still gets `patience`, as long as the server takes at most `step` for each
+    /// answer. Otherwise a timeout shorter than the round trips to the server would fail every acquire, even of a free lock.
     pub fn new(
         wait: Wait,
         non_blocking: bool,
@@ -83,7 +83,7 @@ impl RetryPolicy {
         };
         let deadline = span.map(|span| now + span.min(MAX_SPAN));
         let (step, end) = (step.min(MAX_SPAN), now + patience);
-        // A waiter from the line takes its last step just before the deadline.
+        // A waiter can be called from the line just before its timeout. Leave the server time to answer its join.
         let end = deadline.filter(|_| !once).map_or(end, |deadline| end.max(deadline + step));
         Self {
             once,
@@ -137,7 +137,7 @@ impl RetryPolicy {
         self.first.is_some() && self.deadline.is_some_and(|deadline| now >= deadline)
     }
 
-    /// Notes that the server took a step towards the current attempt at this time.
+    /// Notes that the server has completed a step of the attempt at this time. That extends the time limit of a first attempt.
     pub fn stepped(&mut self, at: Instant) {
         self.first.iter_mut().for_each(|first| first.stepped = first.stepped.max(at));
     }
@@ -147,7 +147,7 @@ impl RetryPolicy {
         self.deadline.filter(|deadline| now < *deadline).or(self.limit())
     }
 
-    /// `at`, or the time limit if that is earlier. A first attempt gets time for `steps` steps that report no progress.
+    /// `at`, or the acquire's time limit if that is earlier. For a first attempt, that limit allows for `steps` more round trips.
     pub fn bounded(&self, steps: u32, at: Instant) -> Instant {
         self.limit_of(steps).map_or(at, |limit| limit.min(at))
     }
@@ -195,8 +195,8 @@ impl RetryPolicy {
         Next::Retry(until)
     }
 
-    /// Makes an acquire that does not wait for members wait for the end of a new master's pause. The lock may be free, so giving
-    /// up would skip the program's work. A single attempt gets its time again after each pause, unless they are too many.
+    /// Lets an acquire that would not wait for a holder still wait out a new master's pause. The lock may be free, so giving up
+    /// would skip the program's work. With `Wait::Once`, the timeout restarts after each pause, up to a maximum number of pauses.
     pub fn defer(&mut self, error: &Error, until: Instant, now: Instant) -> Option<Next> {
         if !self.non_blocking {
             return None;
@@ -217,7 +217,7 @@ impl RetryPolicy {
         self.before.take().unwrap_or_else(none)
     }
 
-    /// The status of an acquire whose time is up while it waits for other members. They have the time `unavailable` to answer.
+    /// The status of an acquire whose time is up while it waits for other members. `unavailable` is their time to answer a ping.
     pub fn overdue_status(&self, unavailable: Duration, now: Instant) -> Status {
         // Members count as holders only after they have had their time to answer. Before that, the lock may be free.
         let is_over = !self.once && self.is_overdue(true, now);

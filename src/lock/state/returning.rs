@@ -12,8 +12,8 @@ use crate::protocol::Entry;
 /// The time between two tries to return. The first try begins at once.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A step of connecting may take the time until the deadline divided by this. The rest is for new tries, since the system repeats
-/// a lost first packet only after a second.
+/// Each step of connecting may take the time until the deadline divided by this. That leaves time for new tries, which are faster
+/// than waiting: TCP repeats a lost first packet only after a second.
 const CONNECT_PART: u32 = 3;
 
 /// The state of a holder that is away and tries to return.

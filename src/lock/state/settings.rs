@@ -11,8 +11,8 @@ use crate::protocol::{HoldTimeouts, Mutant, Names, Timing, Tokens};
 const COUNT_EVERY: Duration = Duration::from_millis(22);
 /// How long a contender waits for answers to its first ping before it asks again.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
-/// How many waiters stay on the lock channel. A called waiter needs three round trips to join and to ping, and a
-/// hand-over takes one.
+/// How many waiters stay on the lock channel; the others wait in the line. A waiter from the line needs three round trips to join
+/// and ping, and a hand-over takes only one. So three have to be ready, or the lock would stand idle.
 const CHANNEL_WAITERS: u32 = 3;
 /// The server gets the unavailable timeout divided by this for each step of a first attempt. That should cover a round trip.
 const STEPS: u32 = 4;
@@ -29,7 +29,7 @@ pub struct Settings {
     pub timing: Timing,
     /// How long the server has for each step of a first attempt, even if the time of the acquire is up.
     pub step: Duration,
-    /// How many steps it takes to find the server's addresses.
+    /// How many round trips it may take to find the server's addresses. Each gets the time `step`.
     pub steps_to_resolve: u32,
     /// How often an acquire tries again at once when a cluster redirects it.
     pub hops: u8,
@@ -44,7 +44,8 @@ pub struct Settings {
     pub(super) has_periods: bool,
     /// Whether a released hold stays a member until the end of a period that the server keeps.
     pub(super) lingers: bool,
-    /// Whether the lock is a semaphore's gate. Its recipe is then woken by a reap scan, to check the slots meanwhile.
+    /// Whether the lock is a semaphore's gate. A reap scan at the gate then wakes the semaphore, so that it can look for silent
+    /// holders of the slots at the same time.
     pub(super) is_gate: bool,
     /// Whether the lock is a part of a semaphore. Errors then omit the lock's name, and the semaphore adds its own.
     pub(super) is_of_semaphore: bool,
@@ -87,8 +88,8 @@ impl Settings {
         }
     }
 
-    /// What member ids announce. A semaphore's gate has no reservation, but announces its slots' kind: its waiters hold those
-    /// next.
+    /// The timeouts and the use of reservations that this lock's member ids tell other clients. A semaphore's gate has no
+    /// reservation, but its ids claim one if the slots have them, because its waiters will hold those slots next.
     pub(super) fn announced(&self) -> HoldKind {
         let usage = if self.names.size().is_some() { Usage::Reserving } else { self.usage };
         HoldKind { timeouts: self.timeouts, usage }

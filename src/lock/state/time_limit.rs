@@ -8,7 +8,7 @@ use crate::base::loss::{Loss, LossReason};
 #[derive(Clone, Copy)]
 pub(super) struct TimeLimit {
     pub(super) span: Duration,
-    /// An uptime, so that a suspended machine does not stretch the hold.
+    /// When the hold has to end, on the clock of `Now::uptime`. So a computer that sleeps does not lengthen the hold.
     pub(super) ends: Duration,
 }
 

@@ -11,13 +11,13 @@ use super::settings::Settings;
 use crate::base::error::{Error, Status};
 use crate::connection::session::{Obstacle, WaitChange};
 
-/// After this time the user is told of silent members, even if a reap may still succeed. By default that takes up to 21 s.
+/// After this time the user is told of silent members, even if a reap may still succeed. By default a reap takes up to 21 s.
 const TELL_SILENCE_AFTER: Duration = Duration::from_secs(30);
 
 /// How a message names the holder if that is in this process, and so may be the very thread that waits.
 pub(crate) const THIS_PROCESS: &str = "this process";
-/// The library does not know which thread holds a lock. A binding that does know replaces this hint, found by its last four
-/// words.
+/// Ends an error message if this process holds the lock: the library does not know which thread does. A binding that does know
+/// searches for "locks are not reentrant" to replace this hint, so keep those words.
 const MAY_BE_NESTED: &str = "; that may be the caller itself, and locks are not reentrant";
 
 /// Why an acquire waits: for other members, for an entry on the server, for a new master's pause, for silent members, or for the
@@ -111,12 +111,13 @@ impl WaitStatus {
         *self = Self { awaited_pause, stalled_by, has_waited, has_told_silence, ..Self::default() };
     }
 
-    /// A copy for a recipe. Its `pause_ends` is a pause that is not over, whichever attempt has met it.
+    /// A copy for a semaphore or a set. Its `pause_ends` is set only while a pause lasts, even if an earlier attempt has met it.
     pub(super) fn at(&self, now: Instant) -> Self {
         Self { pause_ends: self.known_pause(now).filter(|end| now < *end), ..self.clone() }
     }
 
-    /// The end of the pause that this attempt has met, even if that is past. Otherwise that of a pause that is still awaited.
+    /// The end of a pause that this attempt has met, even if it is over. Otherwise that of an earlier attempt's pause, until it
+    /// ends.
     pub(super) fn known_pause(&self, now: Instant) -> Option<Instant> {
         self.pause_ends.or(self.awaited_pause.filter(|end| now < *end))
     }
@@ -147,7 +148,7 @@ impl WaitStatus {
         now: Instant,
     ) -> Error {
         let gives_up = policy.is_impatient() && self.is_blocked();
-        // A pause explains more than the members that come first, because none of those may hold either.
+        // Report a pause in preference to the members ahead: during a pause, they may be waiting too, and not hold the lock.
         if let Some(end) = self.known_pause(now).filter(|end| gives_up || now < *end) {
             return pause_error(end.saturating_duration_since(now), settings.may_be_fixed);
         }
@@ -177,7 +178,8 @@ impl WaitStatus {
         Error::new(status, format!("{}{why}{hint}", failure.unwrap_or_default()))
     }
 
-    /// Whether silent members are why an acquire gives up. If it knows its place, all members have answered, even the late ones.
+    /// Whether an acquire gives up because of silent members. Once `ahead` is known, members that were late have answered after
+    /// all, so only a reap scan that has lasted a while counts.
     pub(super) fn blames_silence(&self, settings: &Settings, now: Instant) -> bool {
         match self.ahead {
             Some(_) => self.has_scanned(settings.timing.unavailable / 2, now),

@@ -9,11 +9,12 @@ use crate::lock::driver::{Limit, Refusals, Refused};
 use crate::protocol::shape::{Role, Shape};
 use crate::protocol::{Mode, Names};
 
-/// The numbers of the parts. `PLAIN` is the lock with the semaphore's own name: the gate. `BUSY_GATE` is the same lock without
-/// `fail_when_locked`, for a try that has to wait for its turn at the gate.
+/// The numbers of a semaphore's inner locks, its parts. `PLAIN` is the lock with the semaphore's own name: the gate. `BUSY_GATE`
+/// is the same lock without `fail_when_locked`. An acquire that does not wait for a permit uses it to queue at the gate.
 pub(super) const PLAIN: usize = 0;
 pub(super) const BUSY_GATE: usize = 1;
-/// All clients can hold the lobby at once, as readers. It only gives them a connection on which to count the slots.
+/// The lobby is a lock that all clients can hold at once, as readers. It only gives them a connection on which to count the
+/// slots.
 pub(super) const LOBBY: usize = 2;
 pub(super) const SIZE: usize = 3;
 pub(super) const SLOTS: usize = 4;
@@ -95,8 +96,8 @@ impl SemaphoreConfig {
             options.fencing(false).fencing_clock(false);
         }
         if matches!(self.shape, Shape::Semaphore(_)) && part < SIZE {
-            // The gate needs no reservation, since only the slots limit the holders. One would block the queue after a waiter's
-            // crash.
+            // The gate needs no reservation, since only the slots limit the holders. A reservation would block the queue after a
+            // waiter's crash.
             options.reconnect(false).is_gate = true;
         }
         options.fail_when_locked &= part != BUSY_GATE;
@@ -111,8 +112,9 @@ impl SemaphoreConfig {
         Ok((names.with_size_of(&self.plain), options))
     }
 
-    /// Whether a try may fail after merely counting the slots, because the holders have just refused another try of this client.
-    /// Otherwise it joins all slots. That takes ten commands for each, but is the only way to find silent holders and pauses.
+    /// Whether an acquire that does not wait may fail after merely counting the slots, because this client was just refused a
+    /// permit. Otherwise it joins all slots. That takes ten commands for each, but is the only way to find silent holders and
+    /// pauses.
     pub(super) fn repeats_refusal(&self, limit: Limit, now: Instant) -> bool {
         self.is_try(limit) && self.refusals.has(&self.refusal(), now)
     }

@@ -6,8 +6,8 @@ use super::config::{PLAIN, SLOTS, SemaphoreConfig, is_taken};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
-/// The search for slots. It joins a free slot only when enough others are free or already its own, and never more than it needs.
-/// Otherwise it would keep slots from other clients while it waits for the rest.
+/// The search for slots. It joins free slots only if they, with the ones it holds, are enough for the acquire, and it joins no
+/// more of them than it needs. Otherwise it would keep slots from other clients while it waits for the rest.
 pub(super) struct Gathering {
     /// The slots that the acquire waits for or holds.
     open: Vec<OpenSlot>,
@@ -98,7 +98,8 @@ impl Gathering {
     }
 }
 
-/// The parts that make a slot, in the order in which they are acquired.
+/// The inner locks that a holder of this slot needs, in the order in which they are acquired. Slot 0 of a job's places also needs
+/// the plain lock with the job's name.
 fn parts_of(
     slot: usize,
     config: &SemaphoreConfig,

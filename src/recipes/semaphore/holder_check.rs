@@ -1,5 +1,5 @@
-//! Asks the holders of all slots for a sign of life, for the whole queue. A client does that with its own slots in hand,
-//! or while it waits in the queue.
+//! One client asks the holders of all slots for a sign of life, on behalf of all waiters. It does so while it waits in the queue,
+//! or after it has got its own slots and before it reports the grant.
 //!
 //! The client waits at each used slot until the holder answers. A silent holder makes it begin a reap scan, which leaves a note
 //! on the server. A later check finds the note, and can reap the holder.
@@ -18,7 +18,8 @@ const NOTE_ROUND_TRIPS: u32 = 20;
 const LONGEST: Duration = Duration::from_millis(1_500);
 
 pub(super) struct HolderCheck {
-    /// The count that finds the used slots; `None` once it is done. Joining a free slot would spoil another waiter's offer of it.
+    /// The count that finds the used slots; `None` once it is done. Only those are joined: joining a free slot could take it from
+    /// a waiter to which the server has offered it.
     counting: Option<Counting>,
     unanswered: Vec<usize>,
     /// The connection on which the check has joined slots.
@@ -36,9 +37,10 @@ impl HolderCheck {
         limit: Limit,
         now: Instant,
     ) -> Self {
-        // A holder without a session timeout gets no note, so one check has to outlast its `unavailable_timeout`.
+        // A silent holder without a session timeout gets no note that a later check could continue from. So this one check has to
+        // last longer than `unavailable_timeout` to reap it.
         let time = limit.bounded(now + config.patience() * 3).saturating_duration_since(now);
-        // With a permit in hand, the check delays the grant.
+        // If the client has its slots already, the check delays its grant, so halve the time.
         let time = if own.is_empty() { time } else { time / 2 };
         let mut counting = Counting::new(part, Scope { slots: true, ..Scope::default() });
         counting.is_of_crowd = true;

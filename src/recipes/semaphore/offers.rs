@@ -14,8 +14,8 @@ use crate::redis::resp::{OfferNews, OfferStep};
 /// How often the waiter that holds the gate runs the script for offers. These runs find the slots of holders that have crashed,
 /// or have released without running the script.
 const FIRST_CALLS_EVERY: Duration = Duration::from_millis(22);
-/// After at most this many runs, the gate's holder waits at all slots instead. That costs about as much as two runs for each
-/// slot.
+/// After at most this many runs of the script, the gate's holder stops asking for offers, and joins all slots to wait there. For
+/// each slot, joining costs the server about as much as two runs.
 const FIRST_CALLS: usize = 10;
 /// How often other waiters run the script, in case the gate's holder has stalled. The time is multiplied by the waiter's place in
 /// the queue, and doubles with each run that finds it at the same place.
@@ -37,8 +37,8 @@ impl OfferQueue {
         Some(Self { lobby: Arc::new(Role::Lobby.under(&config.plain).ok()?), connection })
     }
 
-    /// Tells the server to offer the slots that were just released; `slot` is the first of them. Now and then it asks to offer
-    /// all free slots, because not every holder makes this call.
+    /// Tells the server to offer the slots that were just released; `slot` is the first of them. At random, some calls ask to
+    /// offer all free slots, because some holders release or crash without making this call.
     pub(super) fn pass(&self, slot: u32, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let is_for_all =
             config.take() > 1 || parts.random() as usize % config.permits() < SLOTS_PER_RELEASE;
@@ -88,7 +88,7 @@ struct Ticket {
     number: Option<u64>,
     /// When the latest run of the script was answered. `None` while an answer is outstanding.
     answered_at: Option<Instant>,
-    /// When to send `OfferStep::Enter`: after the draw, and again after a declined offer.
+    /// When to ask the server for an offer (`OfferStep::Enter`): after drawing the ticket, and again after declining an offer.
     enters_at: Option<Instant>,
     /// The slot that the server has offered, until the waiter declines it.
     offer: Option<usize>,
@@ -118,8 +118,8 @@ impl Offers {
         }
     }
 
-    /// Reads the server's responses, and runs the script if that is due, on the connection of the part `gate`. With `is_eager` it
-    /// runs at short intervals: for the holder of the gate, and for a try.
+    /// Reads the server's responses, and runs the script for offers if that is due, on the connection of the inner lock `gate`.
+    /// With `is_eager` the script runs at short intervals: for the gate's holder, and for an acquire that does not wait.
     pub(super) fn poll(
         &mut self,
         gate: usize,
@@ -220,7 +220,8 @@ impl Offers {
         self.ticket.as_ref().is_some_and(|ticket| ticket.is_behind_blocked)
     }
 
-    /// Tells later waiters whether this one waits for holders. Tries behind it then fail at once, although slots look free.
+    /// Tells later waiters whether this one waits for holders to release. If so, later acquires that do not wait fail at once,
+    /// even if some slots look free: they must not pass this waiter.
     pub(super) fn show_blocked(
         &mut self,
         is_blocked: bool,
@@ -262,8 +263,8 @@ impl Offers {
         }
     }
 
-    /// Gives up the ticket. With `has_blocked`, the waiter has kept slots from later waiters, so the free slots are offered to
-    /// them.
+    /// Gives up the ticket. `has_blocked` says that this waiter may have kept free slots from later waiters. The server is then
+    /// told to offer those slots.
     pub(super) fn leave(
         &mut self,
         has_blocked: bool,

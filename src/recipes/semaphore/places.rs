@@ -1,8 +1,10 @@
-//! The places of a job: a resizable semaphore whose slot 0 is also the plain lock with its name.
+//! The places of a job whose concurrency is limited: a resizable semaphore whose slot 0 is also the plain lock with its name.
 //!
 //! So the limit also holds between clients with different numbers of places, and beside clients that use a plain lock for one
-//! place and a semaphore for more. The plain lock cannot serve as a gate, so waiters queue at the slots. The size lock has
-//! another name than a semaphore's, because a different number there would make those clients fail.
+//! place and a semaphore for more. The plain lock cannot serve as a gate, so waiters queue at the slots.
+//!
+//! Holders show their number of places in the name of a shared lock, the size lock. That name differs from a semaphore's size
+//! lock, because clients of a semaphore fail if they see another number than their own.
 
 use std::sync::Arc;
 
@@ -21,7 +23,7 @@ impl Client {
     /// [resizable](LockOptions::resizable) [semaphore](Self::semaphore) whose slot 0 is also the plain lock with this name.
     /// With one place, the fencing token is that of the plain lock, and there is no slot.
     ///
-    /// Each waiter costs the server as much as one for each place, so few should wait.
+    /// A waiter waits at every place, so it costs the server as much as `places` waiters for a plain lock. Few should wait.
     ///
     /// # Errors
     /// As [`semaphore`](Self::semaphore). `take` has to be 1.
@@ -95,7 +97,8 @@ impl Places {
                         return Ok(None);
                     };
                     count.refuse_again(config, limit, parts.now())?;
-                    // Prefer the lowest slot, and then a random one, so that many clients do not all collide again.
+                    // Try the lowest free slot first. Start the others at a random one, so that clients that collide there do not
+                    // collide again.
                     if let [_, rest @ ..] = &mut count.free[..] {
                         rest.rotate_left(parts.random() as usize % rest.len().max(1));
                     }

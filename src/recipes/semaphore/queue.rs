@@ -19,17 +19,17 @@ use crate::redis::resp::OfferStep;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Entrance {
     ForOffers,
-    /// The client needs several slots, or others may have another number of permits. Taking an offer would join the size lock,
-    /// and a wrong size there, however briefly, would make clients with the right one fail.
+    /// The client needs several slots, or others may have another number of permits. To take an offer, it would join the size
+    /// lock, whose name shows its number. A wrong number there, however briefly, would make clients with the right one fail.
     WithoutOffers,
-    /// The client has given up a slot because another client may have a different number of permits. It may have refused that
-    /// client meanwhile, so it must not fail at once, or neither would get the slot.
+    /// The client has given up a slot because another client may have a different number of permits. That client may have seen
+    /// ours and given up too. So this one must not fail at once, or neither would get the slot.
     AfterYielding,
 }
 
 pub(super) struct Queue {
-    /// Before this time, a try does not fail because the slots look full: the client to which it has yielded may give its slot
-    /// up.
+    /// Before this time, an acquire that does not wait must not fail because the slots look full. After `AfterYielding`, the
+    /// other client may be about to give its slot up too.
     refusable_at: Instant,
     step: Step,
     offers: Offers,
@@ -37,7 +37,7 @@ pub(super) struct Queue {
     needs_ticket: bool,
     /// Whether the client has had a ticket. Later waiters then probably have one too, so its release offers the slot to them.
     pub(super) had_ticket: bool,
-    /// Set for a try that has met others at the gate, and waits for its turn there.
+    /// Set if an acquire that does not wait for a permit has found others at the gate, and queues there for its turn.
     turn: Option<TurnAtGate>,
     /// `None` without the option `reconnect`.
     reservations: Option<Reservations>,
@@ -156,8 +156,8 @@ impl Queue {
             self.size.advance(config, parts, limit)?;
         }
         Ok(match (&mut self.step, &self.size) {
-            // Somebody has another number of permits. Give up the slots and count again as the gate's holder, which decides who
-            // fails.
+            // Another client has a different number of permits. Give up the slots, and count again while holding the gate. The
+            // acquire fails only if the other number is still in use then.
             (_, SizeCheck::Disputed) => {
                 parts.give_up_from(SIZE);
                 self.offers.show_blocked(false, config, parts);
@@ -198,14 +198,15 @@ impl Queue {
                 let slots = gathering.advance(config, parts, limit)?;
                 let left = config.permits() - gathering.queued(parts);
                 self.has_met_holders |= left == 0;
-                // A plain waiter for one permit need not say that it is blocked: later waiters see from a count that no slot is
-                // free.
+                // A waiter for one permit of a fixed number is blocked only if no slot is free. Later waiters see that from their
+                // own count, so they need not be told.
                 if config.take() > 1 || config.options.resizable {
                     self.offers.show_blocked(left < config.take(), config, parts);
                 }
                 slots.map(Step::Seated)
             }
-            // Keep the gate until the size lock is held. Otherwise the gate's next holder would not see our number of permits.
+            // Keep the gate until we hold the size lock, whose name shows our number of permits. Otherwise the gate's next holder
+            // would not see that number.
             (Step::Seated(_), SizeCheck::Open { is_held: false, .. }) | (Step::Done(_), _) => None,
             (Step::Seated(slots), size) => {
                 let done = matches!(size, SizeCheck::Agreed).then(|| Step::Done(slots.clone()));
@@ -242,9 +243,9 @@ impl Queue {
         Ok(draws_now.then_some(Step::Waiting))
     }
 
-    /// Begins a check of the slots if the server has asked for one, or if a member of the gate stays silent. A dead host often
-    /// has members at both. The check leaves notes at the slots, so that all are reaped after one wait, and not after two in a
-    /// row.
+    /// Begins a search for silent holders of the slots if the server has asked for one, or if a member of the gate stays silent.
+    /// A dead host often has members at the gate and at slots. Leaving notes at the slots now lets all of them be reaped after
+    /// one wait. Otherwise the wait for the slots would begin only after that for the gate.
     fn check_slots(
         &mut self,
         config: &SemaphoreConfig,
@@ -254,8 +255,8 @@ impl Queue {
         let silent_since = parts.wait_status(self.gate()).scans_since;
         let is_due = self.offers.has_to_check
             || silent_since.is_some_and(|since| {
-                // A check can end before it has left its notes. So it is repeated whenever the silence has lasted four times as
-                // long.
+                // A check can end before it has left its notes. So repeat it when the gate's member has been silent for four
+                // times as long as at the previous check.
                 let latest = self.checked_at.unwrap_or(since).saturating_duration_since(since);
                 parts.is_due(since + (latest * 4).max(config.patience() / 2))
             });
@@ -266,8 +267,9 @@ impl Queue {
         Some(HolderCheck::new(self.gate(), &[], config, limit, parts.now()))
     }
 
-    /// Leaves the checked slots, and tells the server to offer the free ones: a slot that was released during the check has
-    /// looked used. The request goes on the slots' `connection`, so that it cannot overtake the leaves.
+    /// Leaves the checked slots, and tells the server to offer the free ones. A slot that was released during the check was not
+    /// offered, because this client's subscription made it look used. The request goes on the slots' `connection`, so that it
+    /// reaches the server after the client has left them.
     fn end_check(
         &self,
         connection: Option<ConnectionId>,

@@ -22,8 +22,8 @@ use crate::protocol::Names;
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::redis::resp::OfferStep;
 
-/// For how many unavailable timeouts after a new master's pause a single attempt still retries. With default options, a plain
-/// lock has as long.
+/// For how many unavailable timeouts after a new master's pause an acquire with `Wait::Once` still retries after server errors.
+/// With default options, an ordinary lock retries for the same time.
 const AFTER_PAUSE: u32 = 7;
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
@@ -38,7 +38,7 @@ impl Client {
     ///
     /// # Errors
     /// * `Invalid`: `permits` is out of range or less than `take`, or the mode of the options is shared.
-    /// * As [`lock`](Self::lock), also for the name with `-permits-256` behind it.
+    /// * As [`lock`](Self::lock). The name also has to be valid with `-permits-256` appended.
     pub fn semaphore(&self, name: &str, permits: u32, options: LockOptions) -> Result<Lock> {
         self.check_process()?;
         let plan =
@@ -101,7 +101,8 @@ impl Recipe for Semaphore {
             && let Some(connection) = parts.connection(main)
             && let Some(offers) = OfferQueue::new(&self.config, connection)
         {
-            // A slot that was released during the check has looked used, and so has not been offered yet.
+            // A slot that was released during the check of the holders was not offered, because this client's subscription made
+            // it look used.
             if has_checked {
                 offers.tell(OfferStep::Serve(0), &self.config, parts);
             }

@@ -1,5 +1,5 @@
 //! With `reconnect`, a waiter at a semaphore's gate asks about the slots' reservations. It learns how many permits are held,
-//! whether a new master pauses, and the holders' announced times, which its own pause has to cover after a failover.
+//! whether a new master pauses, and how long the holders may stay silent. After a failover, the waiter has to pause that long.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,8 @@ use crate::protocol::shape::slots_under;
 
 /// The time between two questions, for the waiters at the front of the queue.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// The time grows by `ASK_EVERY` for each so many waiters ahead. So a long queue costs the server little more than a short one.
+/// The time between two questions grows by `ASK_EVERY` for each group of this many waiters ahead. So a long queue costs the
+/// server little more than a short one.
 const WAITERS_PER_STEP: usize = 4;
 
 /// The questions of one wait at the gate.
@@ -72,9 +73,9 @@ impl Reservations {
         }
     }
 
-    /// Whether all permits are really held, after a count has found too few free slots (`is_crowded`). A member of a slot need
-    /// not hold it: in a pause the first waiter joins all slots, and needs some time to leave them. But a holder may also have no
-    /// reservation, so slots that stay crowded count as held in the end.
+    /// Whether all permits are really held, after a count has found too few slots without members (`is_crowded`). A member need
+    /// not be a holder: during a pause the first waiter joins all slots, and takes some time to leave them. So this asks for the
+    /// reservations. Holders without `reconnect` have none, so slots that keep their members for long enough count as held too.
     pub(super) fn are_all_held(
         &mut self,
         is_crowded: bool,

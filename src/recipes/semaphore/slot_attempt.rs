@@ -7,9 +7,9 @@ use super::slot_count::{Counting, Scope};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
-/// Takes the size lock for our number of permits as a reader, and counts the members of the other size locks in the same round
-/// trip. The server runs the count after the join. So of two clients that come at the same time with different numbers, at least
-/// one sees the other.
+/// Checks that no other client has a different number of permits. Each number has a "size lock", which its clients hold as
+/// readers. This joins ours, and counts the members of the others in the same round trip. The server runs the count after the
+/// join. So of two clients that come at the same time with different numbers, at least one sees the other.
 pub(super) enum SizeCheck {
     Open { counting: Counting, is_held: bool },
     Agreed,
@@ -69,8 +69,9 @@ pub(super) struct SlotAttempt {
 }
 
 impl SlotAttempt {
-    /// `is_first` says that no other client has our number of permits. The attempt then yields to any client at the gate: up to
-    /// version 0.4.0, the gate's holder counts the size locks only before it takes its own, and so may have missed ours.
+    /// `is_first` says that no other client has our number of permits. The attempt then gives up if any client is at the gate.
+    /// That client may have another number, and up to version 0.4.0 it checks for ours only before it shows its own, so both
+    /// could miss the conflict.
     pub(super) fn new(slot: usize, is_first: bool) -> Self {
         Self { slot, size: SizeCheck::new(is_first), answer_by: None }
     }

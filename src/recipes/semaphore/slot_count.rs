@@ -15,11 +15,12 @@ const AFTER_REFUSAL: Duration = Duration::from_millis(250);
 /// Which channels and keys a count asks about. The reply is cheapest to read if none of them is in use.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scope {
-    /// The slots, the size lock for our own number of permits, and the gate with its line.
+    /// The slots, the gate with its line, and the size lock that shows whether other clients have our number of permits.
     pub(super) slots: bool,
     /// Also the periods and reservations of the slots. If there are some, that takes a second round trip.
     pub(super) entries: bool,
-    /// The size locks for all other numbers of permits. These are most of the cost.
+    /// The size locks, which show whether any client has another number of permits. There is one for each possible number, so
+    /// they are most of the cost.
     pub(super) sizes: bool,
     /// The gate with its line, even without `slots`.
     pub(super) queue: bool,
@@ -39,7 +40,8 @@ pub(super) struct SlotCount {
 }
 
 impl SlotCount {
-    /// Fails a try at once if too few slots look free, and the holders have just refused another try of this client.
+    /// Fails an acquire that does not wait if too few slots look free, and this client was just refused a permit. That saves
+    /// joining all slots only to be refused again.
     pub(super) fn refuse_again(
         &self,
         config: &SemaphoreConfig,
@@ -58,8 +60,8 @@ impl SlotCount {
 pub(super) struct Counting {
     part: usize,
     scope: Scope,
-    /// Whether the connection may send other commands first. Not for the gate's holder, since the whole queue waits for its
-    /// count.
+    /// Whether the count has a low priority on its connection, because many acquires may send one at once. `false` for the gate's
+    /// holder, since the whole queue waits for its count.
     pub(super) is_of_crowd: bool,
     mailbox: Option<Mailbox>,
     /// When the server has to have answered, and when it may be asked again after a refusal.
@@ -92,8 +94,8 @@ impl Counting {
         self.mailbox = None;
     }
 
-    /// Returns the count once it has come. Fails with `Unresponsive` when both the server's time and the acquire's limit are
-    /// over.
+    /// Returns the count once it has come. Fails with `Unresponsive` if the server has not answered within the unavailable
+    /// timeout, and the acquire's timeout is over too.
     pub(super) fn advance(
         &mut self,
         config: &SemaphoreConfig,

@@ -1,5 +1,5 @@
-//! A try that meets other clients at the gate. That does not mean that no permit is free, so it waits for its turn as long as
-//! enough slots look free and the queue moves.
+//! An acquire that does not wait for a permit, but finds other clients at the gate. A permit may still be free, so the acquire
+//! queues for its turn at the gate, as long as enough slots look free and the queue moves.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,11 @@ use crate::lock::driver::{Limit, Parts};
 
 /// The time between two counts of the slots.
 const COUNT_EVERY: Duration = Duration::from_millis(100);
-/// After how many unavailable timeouts without a change of the free slots the try fails. Each waiter ahead adds one, because the
-/// counts can miss its short hold, and a waiter in the line rarely learns that it has moved up.
+/// The acquire fails if the free slots stay the same for this many unavailable timeouts. Each waiter ahead adds one timeout: the
+/// queue may move unseen, because counts can miss a short hold, and a waiter in the line rarely learns that it has moved up.
 const STANDSTILL: usize = 3;
-/// The upper limit for that number. It also applies while a waiter at the gate does not answer, so that it can be reaped.
+/// The most unavailable timeouts that the acquire waits for the queue to move. It waits this long if a waiter at the gate does
+/// not answer, so that there is time to reap that waiter.
 const LONGEST: usize = 60;
 
 pub(super) struct TurnAtGate {

@@ -1,4 +1,5 @@
-//! A composite as a lock object. The keep-alive thread runs `look` after each change of a part.
+//! A lock object that is made of several ordinary locks, its parts. The keep-alive thread calls `Composite::look` whenever a part
+//! changes.
 
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -244,8 +245,8 @@ impl Lockable for Composite {
         wait: Wait,
         mut done: Option<AcquiredCallback>,
     ) -> Result<HoldId> {
-        // `take` leaves the callback here if `begin` fails. Dropping it runs code of the program, which must not happen under the
-        // mutex.
+        // If `begin` fails, the closure does not run, and `done` is dropped here, outside the mutex. Dropping a callback runs
+        // code of the program, which must not happen under the mutex.
         self.begin(mode, wait, || self.handle.report_to(done.take()))
     }
 

@@ -1,4 +1,4 @@
-//! Where a connection leaves the responses for a recipe.
+//! Collects the server's answers to the questions of a semaphore, such as a count of its used slots.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

@@ -28,7 +28,8 @@ pub(super) struct BuiltParts {
     whole: Arc<Handle>,
     alarm: Arc<Alarm>,
     blueprint: Blueprint,
-    /// The client's list of locks that may linger, to which each new part is added. Unset without `hold_at_least`.
+    /// The client's list of locks that may stay on their lock channels for a period after their release. Each new part is added
+    /// to the list. Unset without `hold_at_least`.
     pub(super) lingering: Weak<LingeringLocks>,
     built: BTreeMap<usize, Part>,
     /// The connections whose ids the recipe has asked for, sorted by id.

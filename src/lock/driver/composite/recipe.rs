@@ -1,5 +1,5 @@
-//! What a composite asks of the layer above: which of its parts to acquire, and in which order. A recipe has no clock, no
-//! random numbers and no connection but those of its [`Parts`], so the simulator runs the same code.
+//! The interface between a composite and its recipe, the code that chooses which inner locks (parts) to acquire, and in which
+//! order. A recipe gets the time, random numbers and connections only from [`Parts`], so the simulator can run the same code.
 
 use std::task::Waker;
 use std::time::{Duration, Instant};
@@ -94,7 +94,8 @@ pub trait Parts {
     fn give_up_from(&mut self, part: usize);
     /// Returns why a part waits.
     fn wait_status(&self, part: usize) -> WaitStatus;
-    /// Returns whether another acquire has met this part since the last call, and so may have been refused.
+    /// Returns whether another acquire has found this part on the lock channel since the last call. That acquire may have failed
+    /// because of this part.
     fn take_met(&mut self, part: usize) -> bool;
     /// Returns whether this part has joined its lock since the last call, for the first time or again.
     fn take_joined(&mut self, part: usize) -> bool;
@@ -106,12 +107,13 @@ pub trait Parts {
     /// Sends an inquiry, unless the connection has ended.
     fn send(&mut self, connection: ConnectionId, inquiry: Inquiry);
 
-    /// Tells the client the time that a holder of the part's semaphore announces. The pause of a new master has to last that
-    /// long, so that the holder can return.
+    /// Tells the client for how long a holder of the semaphore may stay silent, as announced in its id. After a failover, the
+    /// pause has to last that long, so that the holder can return.
     fn meet_holder(&mut self, part: usize, announced: Duration);
-    /// Reports that the part's semaphore pauses until this time, and returns the error for an acquire that ends before.
+    /// Reports that a new master pauses until this time. Returns the error for an acquire that gives up during that pause.
     fn report_pause(&mut self, part: usize, until: Instant) -> Error;
-    /// Counts the acquire as one that has waited, although none of its parts may have.
+    /// Counts the acquire in the statistics as one that has waited. A wait for an offer would otherwise be missed, because no
+    /// part need have waited.
     fn note_wait(&mut self);
 
     /// Returns whether this time has come. If not, arranges for the recipe to be called again then.
