@@ -12,8 +12,9 @@ pub trait ScriptHost {
     fn draw(&mut self, key: &[u8]) -> u64;
 }
 
-/// Tickets are grouped in blocks of 16, those again in blocks of 16, and so on up to the level `TOP`. Each block has a channel. A
-/// call searches `REACH` blocks of that level on each side of the caller's ticket.
+/// Tickets are grouped in blocks of 16, those again in blocks of 16, and so on up to the level `TOP`. Each block has a channel,
+/// whose subscribers show that a ticket in the block is waiting. A call searches `REACH` blocks of the top level on each side of
+/// the caller's ticket.
 const TOP: u64 = 4;
 const REACH: u64 = 4;
 
@@ -70,8 +71,9 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
     Some(reply)
 }
 
-/// Runs `call_strays.lua` with the words that follow it in `EVAL`. Returns whether it has told the line where the counter of
-/// tickets stands, which it does if some waiters have tickets of another counter.
+/// Runs `call_strays.lua` with the words that follow it in `EVAL`. The script looks for waiters whose tickets do not come from
+/// the present ticket counter, for example because the server has lost the earlier one. Returns whether it has found any, and so
+/// has published the counter's value to the line.
 pub fn run_call_strays(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<bool> {
     let &[b"1", key, line, seats, drawn] = words else { return None };
     let (drawn, waiters, name) = (number(drawn)?, host.subscribers(line), block_names(seats)?);
@@ -117,7 +119,7 @@ fn lowest(has_waiter: &dyn Fn(u64, u64) -> bool, level: u64, block: u64, from: u
 mod tests {
     use super::*;
 
-    /// A line in which every ticket waits. It records the channels that get a message.
+    /// A fake server at which every ticket has a waiter in the line. It records the channels that get a message.
     struct FullLine(Vec<Vec<u8>>);
 
     impl ScriptHost for FullLine {

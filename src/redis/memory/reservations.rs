@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 use super::frame::{Frame, bulk};
 use crate::redis::reservations::{REMOVE_FIELD, RESERVE};
 
-/// The reply to `INFO replication`, and the key that says since when the server is the master. A memory server has always been
-/// the master, in the term `1`, so it never pauses.
+/// The reply to `INFO replication`, and the key that says since when the server is the master. A memory server claims to have
+/// been the master since time 0, under the replication id `1`, so it never pauses.
 const REPLICATION: &str = "master_replid:1\r\n";
 const MASTER_KEY: &[u8] = b"portalock-master";
 const MASTER_VALUE: &[u8] = b"1 0";
 
 const PERIOD: &[u8] = b"period";
 const PAUSE: &[u8] = b"pause";
-/// Stands in place of the term in a period or a stored pause, which are valid at every master.
+/// A reservation begins with its term: the id of the master's time in office. A period or a stored pause begins with this value
+/// instead, because it is valid at every master.
 const NO_TERM: &str = "0";
 /// The suffix of the key in which claims record a lock's pause.
 const RECORD: &[u8] = b"lock-hold-pause";
@@ -27,7 +28,8 @@ pub struct Reservations {
     pub hashes: BTreeMap<Vec<u8>, Hash>,
     /// The keys that say since when the server is the master. Each value is `<term> <since>`.
     pub texts: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// The records of pauses by their keys, each with the time after which it expires.
+    /// For each lock that has met a pause at a new master, the key that says when the pause ends. Each value comes with the time
+    /// after which the key expires.
     pub records: BTreeMap<Vec<u8>, (Vec<u8>, u64)>,
 }
 
@@ -71,15 +73,16 @@ struct Claim<'a> {
     is_size: bool,
     is_proven: bool,
     age: u64,
-    /// When the pause ends by the members' own times, and when the stored pause ends. Both come from the lock's record of its
-    /// pause.
+    /// When the pause ends according to the reservation times of the members that have claimed the lock. `stored_end` is the end
+    /// of a longer pause that a member has stored for all. Both are read from the key `record`.
     own_end: u64,
     stored_end: u64,
     life: u64,
     pause: u64,
-    /// How old the master's term has to be for this lock's pause to be over.
+    /// For how long the server has to have been the master before this lock's pause is over.
     needed: u64,
-    /// The age that the term had when the sentinels were asked. `votes_last` says for how long their votes count.
+    /// For how long the server had been the master when the client asked the sentinels to confirm it. `votes_last` says for how
+    /// long their answers count.
     vouched: u64,
     votes_last: u64,
     term: String,

@@ -29,8 +29,8 @@ struct Session {
     parser: Option<Parser>,
     /// Replies and messages that are not sent yet.
     out: Vec<u8>,
-    /// Whether `out` has bytes, so that the client has to ask for them after reading. The flag is set before the socket is
-    /// written to. Otherwise a client could empty the socket, miss the flag, and never get the rest.
+    /// Whether `out` has bytes that the socket has not taken. The client then asks for them after each read. The flag is set
+    /// before the socket is written to. Otherwise a client could empty the socket, miss the flag, and never get the rest.
     behind: Arc<AtomicBool>,
 }
 

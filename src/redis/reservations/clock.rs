@@ -2,9 +2,11 @@
 
 use crate::protocol::{Mutant, Mutation};
 
-/// Returns the name of the key for clients that reach the server by `way`: one address, or sentinels. `common` is the one key
-/// that earlier versions use for all clients. Each way needs its own key, because another address may still have led to the old
-/// master when this one already led to the new. A common key would end the pause too early for the clients of that address.
+/// Returns the name of that key for the clients that reach the server by `way`, which is an address or "sentinel". `common` is
+/// the name that earlier versions use for all clients.
+///
+/// Each way needs its own key, because after a failover one address can lead to the new master while another still leads to the
+/// old. With a common key, the pause would begin with the first address, and end too early for the clients of the second.
 pub fn clock_key(way: &str, common: &str, mutation: Mutation) -> String {
     if mutation.is(Mutant::OneClockForAll) { common.to_owned() } else { format!("{way}:{common}") }
 }

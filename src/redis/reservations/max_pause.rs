@@ -1,7 +1,7 @@
 //! The parameter `max_pause` of a Sentinel URL. It sets the reservation time, and so limits the session timeout and the grace.
 //!
-//! A holder's last renewal at an old master needs votes from before the failover. So the holder has stopped after
-//! [`VOUCHES_FOR`], its session timeout and its grace, and these three have to fit into the pause.
+//! After a failover, the sentinels' earlier answers let a holder renew at the old master for up to [`VOUCHES_FOR`]. The holder
+//! then needs its session timeout and its grace to stop. The new master's pause has to cover the sum of these three times.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::options::{GRACE, SESSION_TIMEOUT};
 use crate::protocol::{HoldTimeouts, Mutant, Mutation, drift_in};
 
-/// The default session timeout is never shorter. Otherwise every short stall would end holds, although the program has not asked
-/// for so short a timeout.
+/// The lower limit for a session timeout that is derived from `max_pause`. With less, every short stall would end holds, although
+/// the program has not asked for so short a timeout.
 const LEAST_DEFAULT_SESSION: Duration = Duration::from_secs(1);
 
 /// The reservation time of all locks with `reconnect` at one URL.
@@ -36,8 +36,8 @@ impl MaxPause {
         };
         let with_drift = Duration::from_secs(1) + drift_in(Duration::from_secs(1));
         let millis = self.span.div_f64(with_drift.as_secs_f64()).saturating_sub(votes).as_millis();
-        // Round down to three digits, which is all that a member's id can announce. The id would round a finer time up, and other
-        // members would then pause for longer than `max_pause`.
+        // Round down to three significant digits, which always fit into the id in which a member announces this time. The id
+        // could round a finer time up, and other members would then pause for longer than `max_pause`.
         let step = 10_u128.pow(millis.max(1).ilog10().saturating_sub(2));
         Duration::from_millis((millis / step * step) as u64)
     }
@@ -48,8 +48,8 @@ impl MaxPause {
         self.room().saturating_sub(grace).max(LEAST_DEFAULT_SESSION)
     }
 
-    /// Shortens the default grace `usual` to fit into the pause, but not below the library's default. If no session timeout is
-    /// set, half of the available time is left for it, and at least its normal default.
+    /// Shortens the default grace `usual` to fit into the pause, but not below the library's default. If `session` is not set,
+    /// the grace leaves half of the available time for the session timeout, or the default session timeout if that is more.
     pub(crate) fn default_grace(self, usual: Duration, session: Option<Duration>) -> Duration {
         let session = session.unwrap_or(SESSION_TIMEOUT.max(self.room() / 2));
         self.room().saturating_sub(session).max(GRACE).min(usual)

@@ -1,5 +1,5 @@
-//! The reservation times of a client's own lock objects. A pause has to cover the longest one, even if the objects have never
-//! been on the lock channel together, and so have not seen each other's times.
+//! The reservation times of a client's own lock objects. A pause has to cover the longest time among the objects with one name.
+//! Members learn each other's times on the lock channel, but these objects may never have been there together.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

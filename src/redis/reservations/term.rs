@@ -1,8 +1,9 @@
 //! What one connection knows of its master's *term*, one unbroken time as the master, and of how long that term has lasted.
 //!
 //! A term is named by the replication id, or else the run id, and with sentinels also by their epoch. A script may not call
-//! `INFO` to learn the name. So a claim assumes the term that was right last time, and counts only if the `INFO` after it shows
-//! the same. The term's age is counted from its first claim, unless the topology proves that it began earlier.
+//! `INFO` to learn the name. So a claim passes the last known name to the script, and counts only if the `INFO` after the script
+//! shows that name. The term's age is counted from its first claim, unless an [`AgeSource`] proves that it began earlier. The
+//! server keeps the term's name and beginning in the *master's key*.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
@@ -10,8 +11,8 @@ use std::time::{Duration, Instant};
 use super::votes::{Quorum, VOTE_EVERY, VOUCHES_FOR};
 use crate::protocol::{Mutant, Mutation, Verdict};
 
-/// For how long after an `INFO` a claim may replace the term in the master's key. An idle connection must not start the
-/// pause again with a term that is long over.
+/// For how long a connection trusts the term that `INFO` has shown enough to store it on the server. Storing another term starts
+/// the pause again, and an idle connection may know only a term that is long over.
 const SURE_FOR: Duration = Duration::from_secs(1);
 
 const MOST_CHANGES: u8 = 4;
@@ -25,13 +26,15 @@ const AWAIT_VOTES: Duration = Duration::from_millis(100);
 pub(crate) enum AgeSource {
     /// The URL is a plain address. The uptime proves nothing: the server may have run for long before the address led to it.
     Nothing,
-    /// The server's uptime. With `fixed_server=yes`, only one process answers at the address, and never as a replica.
+    /// The server's uptime is the age of its term. `fixed_server=yes` promises that only one process answers at the address, and
+    /// never as a replica.
     Uptime,
     /// The time for which a majority of the sentinels has named the master, or its uptime if that is shorter. `None` while there
     /// is no majority.
     Sentinels(Option<Quorum>),
-    /// For a cluster node that was never promoted, its uptime. For any other node, the master's keys in these slots, which it is
-    /// likely to keep: a slot that has just moved to it has no such key for this term.
+    /// The server is a cluster node. If it was never promoted, its uptime is the proof. Otherwise the proof is in the keys that
+    /// say since when it is the master. Each slot has its own such key, and a slot that has just moved here has none for this
+    /// term. So the keys of these slots, which the node is likely to keep, are read too.
     Node(Vec<u16>),
 }
 
@@ -44,7 +47,8 @@ pub(crate) struct AssumedTerm {
     pub(crate) proven_age: Option<Duration>,
     /// Whether the claim has to be followed by the commands whose replies go into [`AgeReplies`].
     pub(crate) asks_age: bool,
-    /// The age that the term had when the sentinels last were known to name it.
+    /// For how long the server had been the master when the sentinels last confirmed it. A new entry needs a confirmation from
+    /// after the pause.
     pub(crate) vouched_age: Duration,
     /// For how long the sentinels' votes count. Zero if the claim does not depend on recent votes.
     pub(crate) votes_last: Duration,
@@ -57,8 +61,8 @@ pub(crate) struct ClaimOutcome {
     pub(crate) term: String,
     pub(crate) age: Duration,
     pub(crate) is_in_pause: bool,
-    /// The pause is over, but the sentinels' votes may be from before its end, and so do not rule out a later master. The verdict
-    /// has the time until all such votes have expired.
+    /// The pause is over, but the sentinels may have been asked before its end. A holder could then have returned at a still
+    /// newer master, so the script makes no entry. The verdict has the time until all answers from within the pause have expired.
     pub(crate) is_unvouched: bool,
 }
 
@@ -86,7 +90,7 @@ pub(crate) struct AgeReplies {
     pub(crate) never_asked_for_votes: bool,
     /// Whether the server's statistics show that it has been neither a replica nor told to take over.
     pub(crate) never_followed: bool,
-    /// The term and its age according to the master's keys in the slots of [`AgeSource::Node`].
+    /// For each slot of [`AgeSource::Node`], what its key says: which term the node is in, and for how long.
     pub(crate) anchors: Vec<(String, Duration)>,
 }
 
@@ -120,7 +124,7 @@ pub(crate) struct MasterTerm {
     outcome: Option<ClaimOutcome>,
     replies: Option<AgeReplies>,
     confirmed: String,
-    /// A term, and the highest age at which the sentinels are known to have named it.
+    /// The name of a term, and how old that term was when the sentinels last confirmed the master.
     vouched: (String, Duration),
     pub(crate) mutation: Mutation,
 }
@@ -172,7 +176,8 @@ impl MasterTerm {
             self.questions = AgeQuestions::Sent;
         }
         let vouched_age = self.vouched_age(&term);
-        // Even without a quorum the script has to check the votes: if one forms before the reply, the claim counts.
+        // Make the script check the age of the sentinels' votes even while they have no majority. If a majority forms before the
+        // reply arrives, the claim is accepted, and would otherwise have skipped that check.
         let needs_votes = self.lacks_quorum(now) || self.age_of_votes(now).is_some();
         let votes_last = if needs_votes { VOUCHES_FOR } else { Duration::ZERO };
         AssumedTerm {
@@ -221,9 +226,9 @@ impl MasterTerm {
         &self.confirmed
     }
 
-    /// Returns the master's replication id, and from when to when it has reported that id, beginning no earlier than `since`. The
-    /// caller uses them to find out whether the address leads to another master by now. `None` with `fixed_server=yes`, and if
-    /// sentinels or the cluster would report a failover.
+    /// Returns the master's replication id, and the span of time in which the master has reported it. The span begins no earlier
+    /// than `since`. The caller uses both to find out whether the address leads to another master by now. `None` if that check is
+    /// not needed: with `fixed_server=yes`, with sentinels, and in a cluster.
     pub(crate) fn id_at_plain_url(
         &self,
         since: Instant,
@@ -319,8 +324,8 @@ impl MasterTerm {
             }
             (Verdict::TooNew(wait), Some(proven)) => {
                 match wait.checked_sub(proven.saturating_sub(outcome.age)) {
-                    // After the pause, a grant also needs new votes. A single attempt sets its deadline by this time, and would
-                    // give up before they come.
+                    // After the pause, a grant also needs new votes of the sentinels, so add the time until they come. An acquire
+                    // that makes only one attempt sets its time limit by this verdict, and would otherwise give up too early.
                     Some(wait) if self.age_of_votes(now).is_some() => {
                         Verdict::TooNew(wait + VOTE_EVERY)
                     }
@@ -337,8 +342,8 @@ impl MasterTerm {
         verdict
     }
 
-    /// Judges a claim that the script has refused because the votes might be from within the pause. The claim is repeated at once
-    /// if the client has later votes, and otherwise when the next ones are due.
+    /// Judges a claim that the script has refused because the sentinels may have been asked before the pause ended. The claim is
+    /// repeated at once if the client has answers from after the pause, and otherwise when the next answers are due.
     fn judge_votes(
         &mut self,
         outcome: &ClaimOutcome,

@@ -11,7 +11,8 @@ use crate::base::first_time::FirstTime;
 use crate::base::mutex::lock;
 use crate::protocol::{Entry, HolderId, Names, announced_in, drift_in};
 
-/// For at most so many locks, a client remembers that another member has a longer time. The shortest time is forgotten first.
+/// For at most this many locks, a client remembers that another member has a longer reservation time. The lock with the shortest
+/// such time is forgotten first.
 const MOST_REMEMBERED: usize = 4_096;
 
 /// The reservation times from three sources: the client's URL, its own lock objects, and the other members that it has met.
@@ -19,7 +20,8 @@ const MOST_REMEMBERED: usize = 4_096;
 pub struct ReservationTimes {
     /// The longer one of the parameters `reservation_time` and `max_pause` of the URL.
     least: OnceBox<Duration>,
-    /// By lock name, the longest time that another member has announced, if that is longer than the own.
+    /// By lock name, the longest time that another member has announced in its id. It is stored only if it exceeds the time of
+    /// this client's member.
     longest: Mutex<BTreeMap<String, Duration>>,
     warning: FirstTime,
     own: Mutex<OwnTimes>,
@@ -63,8 +65,9 @@ impl ReservationTimes {
         self.longest_met(names, own).unwrap_or(own.life).max(of_objects + self.extension(own))
     }
 
-    /// The time that was added to this entry's life because sentinels watch the server of a plain URL. Other members add as much,
-    /// so the pause has to include it. Zero if the URL sets a reservation time, which is meant to cover all members.
+    /// The time by which this entry was prolonged because the client has found sentinels that its URL does not name. Other
+    /// members prolong their entries by as much, so the pause has to include it. Zero if the URL sets a reservation time, which
+    /// is meant to cover all members.
     fn extension(&self, own: &Entry) -> Duration {
         if self.least().is_zero() { own.life.saturating_sub(own.needed) } else { Duration::ZERO }
     }

@@ -1,6 +1,7 @@
-//! Which master the sentinels vouch for. A reservation counts only while a majority of them has recently named its
-//! master, with one epoch. Two majorities share a sentinel, whose epoch never goes back. So the authority of an old master
-//! ends at most [`VOUCHES_FOR`] after that of the next one begins.
+//! Decides which master the sentinels confirm. A reservation counts only while a majority of them has recently named its master,
+//! all with the same epoch (their count of failovers). Any two majorities have a sentinel in common, and its epoch never goes
+//! back. So once a majority names a new master, no majority names the old one again, and the earlier answers for the old one
+//! expire within [`VOUCHES_FOR`].
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +39,7 @@ pub(crate) struct Quorum {
     pub(crate) epoch: u64,
     /// When the votes become too old to count. `None` if they count for ever.
     pub(crate) until: Option<Instant>,
-    /// For how long the majority had named this master, at least, at the time `counted`.
+    /// When the votes were `counted`, the majority had been naming this master for at least this long.
     age: Duration,
     counted: Instant,
 }
@@ -73,7 +74,8 @@ pub struct SentinelVotes {
 }
 
 impl SentinelVotes {
-    /// For a URL with this number of addresses. With `accepts_minority`, one answer is enough, and for ever.
+    /// Begins with no answers, for a URL with `named` addresses of sentinels. With `accepts_minority`, the answer of one sentinel
+    /// is enough, and never expires.
     pub fn new(named: usize, accepts_minority: bool, mutation: Mutation) -> Self {
         Self { votes: vec![None; named], accepts_minority, mutation, ..Self::default() }
     }
@@ -135,8 +137,8 @@ impl SentinelVotes {
         self.majority().is_some_and(|needed| self.distinct().len() + self.unheard() < needed)
     }
 
-    /// The lowest `down-after-milliseconds` in a recent answer. The lowest counts, because a new client may ask just that
-    /// sentinel.
+    /// The lowest `down-after-milliseconds` in a recent answer. A holder has to go by the lowest: a new client may ask only that
+    /// sentinel, derive a short pause from its value, and take the lock after a failover.
     pub(crate) fn lowest_down_after(&self, now: Instant) -> Option<Duration> {
         let votes = self.votes.iter().chain([&self.believed]).flatten();
         votes.filter(|vote| now < vote.asked + VOUCHES_FOR).filter_map(|vote| vote.down_after).min()

@@ -12,7 +12,7 @@ use crate::protocol::{Count, Front, HolderId, Ticket, Time, Verdict};
 pub(crate) enum Answer {
     /// No contender waits for this reply.
     Nothing,
-    /// The connection has joined its channels. The numbers say which other clients there are.
+    /// The connection has joined its channels. The server has counted the subscribers right after the join.
     Joined {
         /// Members of the lock channel. For a reader, without the other readers.
         members: u64,
@@ -31,7 +31,7 @@ pub(crate) enum Answer {
     Counts(Vec<u64>),
     /// The number of members of the lock channel.
     Counted(u64),
-    /// The number of members of the lock channel, without readers other than this one.
+    /// The number of members of the lock channel, counted for a reader. It includes that reader, but no other readers.
     CountedWriters(u64),
     /// The number of waiters that are backing off, so that a foreign member can get the lock.
     Turn(u64),
@@ -51,7 +51,7 @@ pub(crate) enum Answer {
     Token(u64),
     /// What has become of the claim for the reservation with this id.
     Claimed(HolderId, Result<Verdict, Box<Error>>),
-    /// A claim has met the reservation of a holder that announces this time.
+    /// A claim has found another holder's reservation. That holder's id announces this time: its session timeout plus its grace.
     Met(Time),
     /// The reservation with this id is removed, or the server's error.
     Unreserved(HolderId, Result<(), Refusal>),
@@ -73,7 +73,7 @@ pub(crate) enum Answer {
     Alive,
     /// Whether each of the channels has subscribers.
     Followed(Vec<bool>),
-    /// The reply to a question, which can be a refusal.
+    /// The reply to a command whose sender reads it itself (see `Commands::question`). It can be a refusal.
     Reply(Reply),
 }
 

@@ -10,7 +10,8 @@ use crate::protocol::{Call, Cause, Come, HolderId, Names, Ticket, wire};
 pub(crate) static DRAW_TICKET: Script = Script::new(lua!("tickets.lua", "draw_ticket.lua"));
 /// Carries out a [`Call`].
 pub(crate) static CALL: Script = Script::new(lua!("tickets.lua", "call.lua"));
-/// Tells the line where the [`Counter`](crate::protocol::Counter) stands, if some waiters have tickets of another counter.
+/// Looks for waiters whose tickets do not come from the present [`Counter`](crate::protocol::Counter). If there are any,
+/// publishes the counter's value to the line.
 pub(crate) static CALL_STRAYS: Script = Script::new(lua!("tickets.lua", "call_strays.lua"));
 
 /// Only the first ticket, and then one in this many, makes its waiter run [`CALL_STRAYS`].
@@ -21,7 +22,8 @@ impl Commands {
         self.eval(Expect::Ticket, &DRAW_TICKET, words![names.ticket_key()], &[]);
     }
 
-    /// After some draws, looks for waiters whose tickets are from a lost counter or another database. No call would reach them.
+    /// Looks for waiters whose tickets are from a lost counter or another database, because no call would reach them. Does so
+    /// only for one ticket in [`STRAY_SEARCH_EVERY`].
     pub(crate) fn look_for_strays(&mut self, names: &Names, drawn: Ticket) {
         if drawn.0 % STRAY_SEARCH_EVERY != 1 {
             return;
@@ -35,7 +37,7 @@ impl Commands {
         self.push_call(Expect::Called, names, own, call);
     }
 
-    /// Tells the next waiter after the ticket `own` that it comes after the member `id`. Calls nobody to a seat.
+    /// Tells the waiter that follows the ticket `own` in the line to wait for the member `id`. Calls nobody to a seat.
     pub(crate) fn tell_successor(&mut self, names: &Names, own: Ticket, id: HolderId) {
         let come = Come { after: id, passed: None };
         let call = Call { seats: 0, count: 1, cause: Cause::Joined, come };
@@ -52,7 +54,8 @@ impl Commands {
             Vec::new()
         };
         let longest = if call.cause == Cause::Entered { Cause::NEW_LINE } else { Ticket::LIMIT };
-        // The script calls nobody if the ticket `before` still waits. Nobody has `Ticket::LIMIT`, so that turns the check off.
+        // A waiter that gives up need not call anybody while the waiter before it is still in the line, so the script checks the
+        // ticket `before`. For other calls, `Ticket::LIMIT` turns that check off, because nobody has that ticket.
         let before =
             Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
         // Name the counter's key only if the script has to draw a ticket. A cluster refuses a script whose key has left a moving

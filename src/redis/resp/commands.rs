@@ -23,7 +23,8 @@ pub(super) static NOTE: Script = Script::new(lua!("note.lua"));
 
 /// The least time in seconds between two turns. In a turn the waiters back off, so that a foreign member can get the lock.
 const TURNS_EVERY: u64 = 2;
-/// How often one turn may be offered. A member that joins just then misses the offer and gets the lock, so it has to offer again.
+/// How often the waiters may be asked to back off within [`TURNS_EVERY`]. Once is not enough: a member that joins just then
+/// misses the request and gets the lock, so it has to ask again.
 const OFFERS_PER_TURN: u64 = 4;
 
 /// The time in seconds after which the server deletes an unused counter of tickets, as in `tickets.lua`.
@@ -36,7 +37,8 @@ const NOTES_EXPIRE_AFTER: u64 = 8 * 24 * 3600;
 /// All sentinels subscribe to this channel at the servers that they watch.
 pub(crate) const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
 
-/// The payload of [`Commands::test_echo`]. Valkey 9.1 garbles only strings of about 120 bytes and more.
+/// The payload of [`Commands::test_echo`]. It is long because the fault of Valkey 9.1 that the test looks for garbles only
+/// strings of about 120 bytes and more.
 pub(super) const TEST_MESSAGE: &[u8] =
     b"{\"portalock\":\"Each connection sends this message to itself once, \
     to test whether the server delivers a message of this length to its sender without damage.\"}";
@@ -53,7 +55,7 @@ pub(crate) enum NodeQuestions {
 /// The connection for a command, if the server speaks only RESP2 and the client has two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// The connection that subscribes. It has the name that other clients see, and that they can end.
+    /// The connection that subscribes. It carries the member's name, so it is the one that other clients find and reap.
     Channels,
     /// The other connection.
     Rest,
@@ -94,8 +96,8 @@ pub(crate) struct Commands {
     guard: Option<String>,
     /// Whether the replies count only if the server is a master.
     pub(crate) need_master: bool,
-    /// With `need_master`, the server is not asked for its role again if it was asked within this time. Zero if a grant or a
-    /// confirmation can follow from the commands.
+    /// With `need_master`, the server is not asked for its role again if it was asked within this time. Zero if the replies can
+    /// grant a lock or extend a holder's deadline.
     pub(crate) role_age: Duration,
     /// Whether the replies must not overtake earlier messages, which they could on the second connection of RESP2.
     pub(crate) follow_messages: bool,
@@ -136,9 +138,12 @@ impl Commands {
         if self.guard.is_some() { script.sharded() } else { script }
     }
 
-    /// Makes the replies count only at a master. In a cluster this adds a write, which only the slot's master executes, and only
-    /// if it sees a majority of the masters. Replicas and isolated masters serve subscriptions too, so those prove nothing.
-    /// `PERSIST` changes nothing, because the key has no expiry. Without a cluster, the stream asks for the role.
+    /// Makes the replies count only if the server is the master. Outside a cluster, the connection asks for the role when it
+    /// sends the commands.
+    ///
+    /// In a cluster, a subscription proves nothing, because replicas and isolated masters accept it too. So this adds a write,
+    /// which only the slot's master executes, and only while it sees a majority of the masters. The write is a `PERSIST` of a key
+    /// without an expiry, which changes nothing.
     fn guard(&mut self) {
         self.need_master = true;
         if let Some(key) = self.guard.take() {
@@ -156,8 +161,8 @@ impl Commands {
         self.asked.push(Asked { expect, side, end: self.bytes.len(), hashed: None });
     }
 
-    /// Runs a script by its text. Unlike a hash, the text never has to be sent again, so the script runs before all later
-    /// commands.
+    /// Runs a script by sending its text. The script is then sure to run before all later commands. A hash cannot promise that,
+    /// because the server may refuse it and need the text after all.
     pub(crate) fn eval(
         &mut self,
         expect: Expect,
@@ -217,8 +222,8 @@ impl Commands {
         self.asked.is_empty() && !self.need_master
     }
 
-    /// For RESP2, splits the commands into steps that each go to one of the two connections. The question for the role goes with
-    /// the first step for [`Side::Rest`], where it costs no extra round trip.
+    /// For RESP2, splits the commands into steps that each go to one of the two connections. If the server has to be asked
+    /// whether it is the master, that goes with the first step for [`Side::Rest`], where it costs no extra round trip.
     pub(crate) fn steps(&self) -> Vec<(Side, Self)> {
         let (mut steps, mut from, mut need_master) = (Vec::new(), 0, self.need_master);
         for run in self.asked.chunk_by(|one, next| one.side == next.side) {
@@ -283,8 +288,8 @@ impl Commands {
 
     /// Logs in again. With RESP2, the connection that subscribes cannot do that.
     ///
-    /// From 7.2 on, Redis drops its refusal of `AUTH` if it has other output for the connection. Each later reply would then
-    /// be taken for that of the command before. The reply to `HELLO` shows the gap.
+    /// From 7.2 on, Redis sends no reply to a refused `AUTH` if it has other output for the connection. Each later reply would
+    /// then be matched with the wrong command. So a `HELLO` follows: if its reply comes first, the reply to `AUTH` is missing.
     pub(crate) fn login_again(&mut self, login: &Login, is_resp2: bool) {
         self.authenticate(Side::Rest, Expect::LoginAgain, login);
         self.push(Expect::BestEffort, words!["HELLO", if is_resp2 { "2" } else { "3" }]);
@@ -350,8 +355,8 @@ impl Commands {
         self.count_all(Expect::Turn, &[names.turn()]);
     }
 
-    /// Publishes ping `number` of a reader to the writers and counts them, in one atomic step. Also counts the readers on
-    /// `waiting`.
+    /// Publishes ping `number` of a reader to the writers and counts them, in one atomic step. Also counts the subscribers of
+    /// `waiting`, the channel of the readers that wait.
     pub(crate) fn ping_writers(
         &mut self,
         number: u32,
@@ -511,7 +516,8 @@ impl Commands {
         }
     }
 
-    /// Answers a ping whose response channel does not belong to the lock. A refusal says nothing about this connection.
+    /// Answers a ping whose response channel does not belong to the lock. If the server refuses this pong, the refusal is
+    /// ignored, because the ping's sender has chosen the channel.
     pub(crate) fn pong_elsewhere(&mut self, response: Name<'_>, payload: &[u8]) {
         self.publish(Expect::PongElsewhere, response, payload);
     }
@@ -550,8 +556,8 @@ impl Commands {
         self.publish(Expect::Publish, response, payload);
     }
 
-    /// Publishes the test message on a channel that only this connection follows. Add no command after it: the stream notes that
-    /// the test was sent only if it comes last.
+    /// Publishes a message that only this connection receives, to test whether the server garbles it. Add no command after this
+    /// one: the connection looks only at the last command to see that the test was sent.
     pub(crate) fn test_echo(&mut self, own: Name<'_>) {
         self.publish(Expect::EchoTest, own, TEST_MESSAGE);
     }

@@ -6,11 +6,11 @@
 
 use crate::protocol::{Called, Front};
 
-/// Higher counts are wrong. No server has so many connections, and the heap of a process begins above this address.
-/// `call.lua` and `writers_ping.lua` have the same limit.
+/// Higher counts are wrong: no server has so many connections. A count to which Valkey has added a memory address is always
+/// higher, because the heap of a process begins above this number. `call.lua` and `writers_ping.lua` have the same limit.
 pub(crate) const COUNT_LIMIT: u64 = 1 << 22;
-/// Stands in for a wrong count on which no grant depends. The number is high enough to look like a crowd, but low, because
-/// waiters in the line slow down as the crowd grows.
+/// Replaces a wrong count on which no grant depends. The number makes the lock look busy. It is not higher, because waiters in
+/// the line slow down as the number of waiters grows.
 const GUESS: u64 = 8;
 /// What a waiter in the line assumes if a call returns no usable counts.
 pub(super) const UNKNOWN_FRONT: Front =
@@ -21,7 +21,7 @@ pub(super) fn exact(count: u64) -> Option<u64> {
     (count < COUNT_LIMIT).then_some(count)
 }
 
-/// The members that a reader has to hear: all but the other readers. `None` if the counts do not tell.
+/// The number of members whose answers a reader needs: the writers, and the reader itself. `None` if the counts are wrong.
 pub(super) fn without_other_readers(members: u64, readers: u64) -> Option<u64> {
     let writers = exact(members)?.checked_sub(exact(readers)?)?;
     Some(writers + readers.min(1))

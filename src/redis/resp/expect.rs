@@ -40,8 +40,8 @@ pub(crate) enum Expect {
     Sentinels,
     /// The id of the node of a cluster.
     NodeId,
-    /// The reply to a health check, or to a pong whose absence gets nobody reaped. A server that is busy with a script may refuse
-    /// these. That is ignored: the ping's sender repeats it, and a timeout detects a missing health check.
+    /// The reply to publishing a health check, or a pong for whose absence no waiter would reap this connection. A `BUSY` error
+    /// is ignored: the ping's sender repeats its ping, and a timeout detects a missing health check.
     Publish,
     /// The reply to a pong without which a waiter may reap the connection.
     Pong,
@@ -132,7 +132,8 @@ pub(crate) enum KeyCheckPart {
 pub(crate) enum ClaimPart {
     /// The number of sentinels that watch a server at a plain URL.
     Sentinels,
-    /// `reserve.lua`. `is_extended` says that the entry lives longer than the member's own times and its topology need.
+    /// The reply of `reserve.lua`. `is_extended` says that the entry was given a longer life than the member's timeouts and its
+    /// topology need.
     Script {
         is_extended: bool,
     },
@@ -143,9 +144,9 @@ pub(crate) enum ClaimPart {
     Anchor,
     /// `cluster-node-timeout`.
     NodeTimeout,
-    /// `INFO server`. Its run id names the term if the server has no replication id.
+    /// `INFO server`. If the server has no replication id, its run id tells this master from earlier ones.
     RunId,
-    /// `INFO replication`. Its replication id shows whether the script has assumed the right term.
+    /// `INFO replication`. Its replication id shows whether the server is still the master that the claim has assumed.
     Term,
 }
 
@@ -183,9 +184,9 @@ pub(crate) enum BadReply {
 /// What a refused command was for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// To draw a fencing token. Another request may hold the lock by now.
+    /// To draw a fencing token. The refusal matters only if the member still waits for a token.
     Token,
-    /// To count the members for a waiter, which may hold the lock by now.
+    /// To count the members for a waiter. The refusal does not matter if the waiter has got the lock meanwhile.
     Count,
     /// Anything else that the membership needs.
     Membership,
@@ -202,16 +203,17 @@ pub(crate) enum Warning {
     NoPeriod,
 }
 
-/// What [`Expect::read`] needs to know about the connection, and what it leaves there.
+/// What [`Expect::read`] needs to know about the connection. `read` also writes to `receivers` and `warning`.
 pub(crate) struct ReplyContext<'a> {
     /// The credentials while the login is in progress, so that errors that repeat them can be hidden.
     pub(crate) login: Option<&'a Login>,
     /// Whether the server is a node of a cluster.
     pub(crate) in_cluster: bool,
     pub(crate) product: Product,
-    /// A plain ping has two counts in two replies. This keeps the first until the second comes.
+    /// A ping without a script gets two counts: the receivers from `PUBLISH`, and then the members from `PUBSUB NUMSUB`. This
+    /// keeps the first until the second comes.
     pub(crate) receivers: &'a mut u64,
-    /// What to warn of if the reply is a refusal. This folder has no log.
+    /// What the caller should warn of if the reply is a refusal. The caller logs it, because the code in `resp` does not log.
     pub(crate) warning: Option<Warning>,
 }
 
@@ -227,7 +229,8 @@ impl Expect {
         use Reason::*;
         let ReplyContext { login, in_cluster, product, .. } = *cx;
         let reason = refusal.map(|refusal| refusal.reason);
-        // For a command that has to succeed, with the ACL rules for the command and for its keys or channels.
+        // Fails if the server has refused the command. `command` and `names` are the ACL rules that the error can name as
+        // missing: one for the command, and one for its keys or channels.
         let needs = |command, names| match refusal {
             Some(refusal) => Err(Refused(failure::of_command(refusal, command, names, in_cluster))),
             None => Ok(value),
@@ -278,7 +281,8 @@ impl Expect {
             }
             Self::Left(_) => needs(rule::UNSUBSCRIBE, rule::CHANNELS).map(|_| Answer::Left)?,
             Self::AfterLeave { confirm } => {
-                // The server may refuse only the `PING`: to this user, or because it cannot save its data. That is an answer too.
+                // If the server has refused only the `PING`, the leave before it has still succeeded. A server does so if the
+                // user may not ping, or if it cannot save its data.
                 let names_ping = refusal.is_some_and(|it| it.command == Some(NamedCommand::Ping));
                 if !names_ping && reason != Some(CannotSave) {
                     needs(rule::UNSUBSCRIBE, rule::CHANNELS)?;
@@ -301,8 +305,8 @@ impl Expect {
                 Answer::Joined { members, writers, line: counts::estimate(line) }
             }
             Self::Members(Members::Now) => Answer::Counted(members()?),
-            // If one of the next two counts is impossible, use the receivers of the `PUBLISH` before it, although they include
-            // pattern subscribers.
+            // A server can report an impossible count. The next two cases then use the number of receivers of the `PUBLISH`
+            // before the count, although that includes pattern subscribers.
             Self::Members(Members::BesidePing(number)) => {
                 let receivers = *cx.receivers;
                 let members = counts::exact(members()?).unwrap_or(receivers);
@@ -403,8 +407,8 @@ impl Expect {
                 None if integer(value).ok_or(Nonsense)? > 0 => Ok(KeyCheck::Taken),
                 None => Ok(KeyCheck::Clear),
                 Some(refusal) => match refusal.reason {
-                    // The URL names one node of a cluster, whose channels work while the cluster is down. So only the key check
-                    // fails, and the connection stays.
+                    // Only a URL for one node of a cluster splits the key check. Such a node's channels work while the cluster is
+                    // down, so only the key check fails, and the connection stays.
                     ClusterDown | SlotUnserved if part != KeyCheckPart::Whole => {
                         Err(refusal.error("").into())
                     }
@@ -413,7 +417,8 @@ impl Expect {
                         Err(Error::new(Status::Server, refusal.to_string()).into())
                     }
                     reason if reason.is_final() => Ok(KeyCheck::Forbidden),
-                    // This node has only some of the keys of a slot that moves. So at least one exists.
+                    // The keys' slot is being moved, and this node has some of the keys but not all. So at least one entry
+                    // exists.
                     TryAgain => Ok(KeyCheck::Taken),
                     // The server cannot tell now: the keys may be at the slot's next node, or in the data that is being loaded.
                     Ask | Loading => Err(refusal.error("").into()),
@@ -469,7 +474,8 @@ impl Expect {
         }
     }
 
-    /// Whether a cluster node's refusal of the command's slot says nothing about the sender's lock.
+    /// Whether the command may use another slot than that of the sender's lock. If a cluster node then refuses the slot, that
+    /// does not mean that the lock has moved.
     pub(crate) fn may_be_for_other_slot(self) -> bool {
         matches!(
             self,
@@ -480,8 +486,8 @@ impl Expect {
         )
     }
 
-    /// Whether the command may publish a message to its own connection. None of these has a bulk string as its reply, so one in
-    /// that place is a piece of a garbled message.
+    /// Whether the command may publish a message to its own connection. No such command has a bulk string as its reply. So a bulk
+    /// string that arrives instead of the reply is a piece of a garbled message.
     pub(crate) fn may_publish(self) -> bool {
         use Expect::*;
         matches!(self, EchoTest | Publish | Pong | PongElsewhere | Receivers(_) | BestEffort)
@@ -513,8 +519,8 @@ impl Expect {
     }
 }
 
-/// Whether the reply that came in place of that to `AUTH` is really the reply to the `HELLO` after it. Redis can drop its refusal
-/// of `AUTH`.
+/// Whether this reply belongs to the `HELLO` that follows an `AUTH`. If it arrives in place of the reply to `AUTH`, Redis has
+/// refused the `AUTH` without sending its error.
 pub(crate) fn is_to_hello(value: &Value, refusal: Option<&Refusal>) -> bool {
     match refusal {
         Some(refusal) => {
@@ -554,7 +560,7 @@ fn front(value: &Value) -> Option<Front> {
     Some(counts::estimate_front([length, seated, members], called))
 }
 
-/// An upper limit for the number of members without the readers, but with the one that asks.
+/// An upper limit for the number of writers plus one, for the reader that has asked for the counts.
 fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
     let writers = counts::without_other_readers(members, readers);
     writers.filter(|_| product.counts_atomically()).unwrap_or(members)

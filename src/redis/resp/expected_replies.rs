@@ -33,8 +33,8 @@ pub(crate) enum ExpectedOutcome {
 }
 
 impl ExpectedReplies {
-    /// What the expected replies mean. `None` unless each of the `commands` commands has one, because all replies are then
-    /// parsed.
+    /// What the expected replies mean, for a series of `commands` commands. `None` if one of them has no expected reply, in which
+    /// case all replies have to be parsed.
     pub(crate) fn outcome_of(&self, commands: usize) -> Option<ExpectedOutcome> {
         self.outcome.filter(|_| self.commands == commands)
     }

@@ -54,7 +54,8 @@ pub(super) fn of_login(
     Error::new(status, text).caused_by(refusal.reason.cause())
 }
 
-/// The error for a script with named errors. `what` is its purpose, and `keys` are the ACL patterns for its keys.
+/// The error for a script that uses `named_errors.lua`, so that its refusal names the command that has failed. `what` is the
+/// script's purpose, and `keys` are the ACL patterns for its keys.
 pub(crate) fn of_script(
     refusal: &Refusal,
     what: &str,

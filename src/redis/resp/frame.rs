@@ -90,8 +90,8 @@ impl Frame {
         match (data.next(), data.next()) {
             (_, Some(Value::BulkString(payload))) if payload == TEST_MESSAGE => None,
             (Some(Value::BulkString(channel)), Some(Value::BulkString(payload))) => {
-                // Drop only the payload, not the message. An unreadable pong counts as a holder's, but without any pong its
-                // sender would be reaped.
+                // Drop only the payload, not the message. The message may be a pong, and without it its sender would look silent
+                // and be reaped. An empty pong is safe, because the sender of an unreadable pong is taken for a holder.
                 let payload = if payload.len() > MAX_PAYLOAD { Vec::new() } else { payload };
                 Some(Self::Message { channel, payload })
             }

@@ -12,7 +12,7 @@ use crate::redis::reservations::PERIOD_FIELD;
 /// What the stored entries say about the holders of a semaphore.
 #[derive(Debug, Default)]
 pub struct Holders {
-    /// The longest time that a holder announces.
+    /// The longest session timeout plus grace that a holder announces in its id.
     pub(crate) longest: Option<Duration>,
     /// How many permits are certainly held.
     pub(crate) held: usize,
@@ -23,8 +23,9 @@ pub struct Holders {
 impl Commands {
     /// Sends the questions for the [`Holders`] of the semaphore with this gate and these slots.
     pub(crate) fn ask_holders(&mut self, gate: &Names, slots: &[Names]) {
-        // Ask in two places. A pause is recorded under the semaphore size of the waiter that has met it, which may differ from
-        // ours. The first slot, which all sizes share, has a record too.
+        // Read two records of the pause. One belongs to the lock that all holders share, but each number of permits has its own
+        // such lock, and the waiter that has recorded the pause may use another number. The other belongs to the first slot,
+        // which is the same for any number of permits.
         for paused in [gate.size(), slots.first()] {
             self.ask_pause(paused.unwrap_or(gate));
         }
@@ -37,7 +38,8 @@ impl Commands {
 impl Holders {
     pub(crate) fn read(mut answers: Vec<Reply>) -> Self {
         let slots = answers.split_off(answers.len().min(2 * PauseLeft::ANSWERS));
-        // During a pause, count only entries of the present term. Those of earlier terms may be of holders that have released.
+        // During a pause, count only the entries that were written at the present master, whose id begins the pause's record.
+        // Entries from an earlier master may belong to holders that have released since.
         let record = answers.get(1).cloned().and_then(Reply::text).unwrap_or_default();
         let term = record.split(' ').next().unwrap_or_default();
         let pauses = answers.as_chunks().0.iter().map(|it| PauseLeft::read(it.clone()).longest());

@@ -20,7 +20,8 @@ impl Commands {
             }
             Mode::Exclusive => self.push(Expect::KeysChecked(KeyCheckPart::Whole), &words),
         }
-        // With `is_split` this covers only one of the two commands, so their replies are parsed instead of compared.
+        // This expects one reply. A check that is split into two commands so lacks an expected reply, and its replies go to the
+        // parser.
         self.expected.unreserved();
     }
 }

@@ -11,11 +11,12 @@ use crate::protocol::{Name, Names};
 
 pub(super) static OFFERS: Script = Script::new(lua!("offers.lua"));
 
-/// The high bits of the token in the name of each waiter's channel. The tokens of pings and of a line's tickets have other high
-/// bits, so the channels cannot collide.
+/// The high bits of the number (the "token") in the name of each waiter's channel. The channels for pongs and for the tickets of
+/// a line are named by such numbers too, but with other high bits, so the names cannot collide.
 const TOKENS: u128 = 1 << 96;
 
-/// Stands in place of the semaphore's size in the name of the channel by which a waiter shows that it is blocked.
+/// Replaces the number of permits in a channel's name. A waiter subscribes to that channel to show that it is blocked: see
+/// [`OfferStep::Block`].
 const BLOCKED: u32 = u32::MAX;
 
 /// What a client does in the queue for offers.
@@ -38,14 +39,16 @@ pub enum OfferStep {
     Leave(u64),
 }
 
-/// A channel that the waiter with this ticket follows. Offers arrive on the one with `size` 0. The others show that the waiter
-/// takes offers at that size of the semaphore, or that it is [`BLOCKED`].
+/// A channel that the waiter with this ticket subscribes to. Offers arrive on the one with `size` 0. With the semaphore's number
+/// of permits as `size`, the subscription shows that the waiter takes offers. With [`BLOCKED`], it shows that the waiter is
+/// blocked.
 pub(crate) fn offer_channel(lobby: &Names, ticket: u64, size: u32) -> Name<'_> {
     lobby.token_channel(TOKENS | u128::from(size) << 64 | u128::from(ticket))
 }
 
 impl Commands {
-    /// Adds a step for the semaphore with this gate and lobby.
+    /// Adds the commands for one step in a semaphore's queue. The keys of the slots are named after `gate`. The queue's key and
+    /// channels are named after `lobby`, the lock that clients hold as readers while they look for a slot.
     pub(crate) fn offer_step(
         &mut self,
         gate: &Names,
@@ -89,7 +92,8 @@ impl Commands {
 pub enum OfferNews {
     /// The ticket that the waiter has drawn.
     Drawn(u64),
-    /// About how many waiters come first, whether no slot is left for this one, and whether the first waiter is blocked.
+    /// The waiter's place in the queue. `ahead` is about how many waiters come first. `is_full` says that no free slot is left
+    /// for this waiter, and `is_behind_blocked` that a waiter before it is blocked (see `OfferStep::Block`).
     Place { ahead: u64, is_full: bool, is_behind_blocked: bool },
     /// It is this waiter's turn to ask all holders for a sign of life.
     Check,

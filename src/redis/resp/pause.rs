@@ -8,11 +8,11 @@ use super::expect::Expect;
 use crate::protocol::{Mode, Names};
 use crate::redis::reservations::PAUSE_FIELD;
 
-/// What is left of a lock's pause. The server has a record only once a claim has run into the pause. Both times are zero without
-/// a record, or if the user may not ask.
+/// What is left of a lock's pause. The server records the pause's end only after it has refused a claim because of the pause.
+/// Both times are zero without that record, or if the user may not read it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PauseLeft {
-    /// The rest of the pause by the reservation times of the members that have claimed the lock.
+    /// The time left according to the reservation times of the members that have claimed the lock.
     pub(crate) own: Duration,
     /// The rest of a longer pause that a member has stored, because it knows of a holder with longer times. This pause keeps all
     /// members out.

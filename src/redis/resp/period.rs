@@ -22,8 +22,9 @@ impl Commands {
         self.eval(Expect::Period(hold), &PERIOD, words![key], words![span, pong]);
     }
 
-    /// Shortens the life of a period's key to that of its entries. Renewals of a reservation have prolonged the key, so after
-    /// that reservation's removal the lock would stay taken beyond the period.
+    /// Makes the key that stores a period expire when its last entry ends. The holder's reservation is in the same key, and its
+    /// renewals have prolonged the key. Without this, the lock would stay taken beyond the period after the reservation is
+    /// removed.
     pub(crate) fn trim_period(&mut self, names: &Names, mode: Mode) {
         self.remove_field(Expect::BestEffort, names, mode, "", None);
     }

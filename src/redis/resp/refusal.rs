@@ -14,7 +14,8 @@ const MAX_SHOWN: usize = 300;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) reason: Reason,
-    /// The command that the error names, if it is one whose refusal has a meaning of its own.
+    /// The command that the error names. `None` unless it is one of the few in [`NamedCommand`], whose refusals need special
+    /// handling.
     pub(super) command: Option<NamedCommand>,
     /// The error's code and words, without the arguments that the server repeats for an unknown command.
     line: Box<str>,
@@ -57,7 +58,8 @@ pub(crate) enum Reason {
     ReadOnly,
     /// The server is a replica without a link to its master.
     MasterDown,
-    /// A command in a script has met a state that passes, such as a full memory, but the error's code does not show that.
+    /// A command in a script has failed for a temporary reason, such as a full memory. Only the error's words show that, not its
+    /// code.
     NotNowInScript,
 
     /// The server is not a node of a cluster.
@@ -126,7 +128,7 @@ impl Refusal {
         self.line.split(' ').next().unwrap_or_default()
     }
 
-    /// Whether the code is `ERR`. Servers use that for all that they cannot do, and have other codes for states that pass.
+    /// Whether the code is `ERR`. Servers use that code for what they can never do, and other codes for temporary states.
     pub(crate) fn is_generic(&self) -> bool {
         self.code() == "ERR"
     }
@@ -148,7 +150,8 @@ impl Refusal {
     pub(crate) fn shows_resp2_only(&self) -> bool {
         match self.reason {
             Reason::NoResp3 | Reason::Forbidden(_) => true,
-            // Without a login, Valkey 9 does not say that it does not know a command. Servers that know `HELLO` name it.
+            // Before a login, Valkey 9 answers an unknown command with `NOAUTH` too. A server that knows `HELLO` names it in that
+            // error, so an error without the name means that `HELLO` is unknown.
             Reason::NotLoggedIn => self.command != Some(NamedCommand::Hello),
             reason => reason.is_unknown(),
         }
@@ -162,7 +165,7 @@ impl Refusal {
     /// Splits the text of a script's error from the command that `named_errors.lua` has added, if there is one.
     pub(crate) fn split_command(&self) -> (String, Option<String>) {
         let shown = self.to_string();
-        // A user's name can begin with `@` too, but more words follow it.
+        // `named_errors.lua` appends " @command". A user's name in the error can begin with `@` too, but is never the last word.
         match shown.rsplit_once(" @").filter(|(_, command)| !command.contains(' ')) {
             Some((text, command)) => (text.to_owned(), Some(command.to_owned())),
             None => (shown, None),
@@ -219,7 +222,7 @@ fn classify(code: &str, words: &str) -> Reason {
         "CROSSSLOT" => CrossSlot,
         "CLUSTERDOWN" if has(&["not served"]) => SlotUnserved,
         "CLUSTERDOWN" => ClusterDown,
-        // Without that word, the sentinel sees a majority, but too few for a failover to begin.
+        // A `NOQUORUM` without the word "majority" means that the sentinel sees a majority, but fewer than its configured quorum.
         "NOQUORUM" if has(&["majority"]) => NoMajority,
         // Some errors name the command in between, as in "Unknown PUBSUB subcommand".
         _ if lower.starts_with("unknown ") && lower.contains("command") => {
@@ -282,14 +285,14 @@ impl Reason {
         matches!(self, Self::UnknownCommand | Self::UnknownSubcommand)
     }
 
-    /// Whether only the master of a slot refuses for this reason. A node first checks that the slot is its own and that the
-    /// cluster is up.
+    /// Whether this refusal proves that the node is the master of the key's slot. A node gives these errors only after it has
+    /// checked that the slot is its own and that the cluster is up.
     pub(crate) fn is_the_masters(self) -> bool {
         use Reason::*;
         matches!(self, Ask | Busy | CannotSave | TooFewReplicas | OutOfMemory)
     }
 
-    /// Whether the reason is a state of the server that passes.
+    /// Whether the reason is a temporary state of the server.
     pub(super) fn is_passing(self) -> bool {
         use Reason::*;
         matches!(self, Busy | Loading | OutOfMemory | CannotSave | TooFewReplicas | NotNowInScript)

@@ -26,8 +26,9 @@ pub(crate) struct ClaimArguments<'a> {
 }
 
 impl Commands {
-    /// Adds a run of [`RESERVE`]. `clock` is the key that says since when the server is the master. Without `declares_all`, only
-    /// the first key is declared as one, for a cluster that would refuse all five.
+    /// Adds a run of [`RESERVE`]. `clock` is the key that says since when the server is the master. The script uses five keys.
+    /// Without `declares_all`, four of them are passed as plain arguments, because a cluster can refuse a script that declares
+    /// all five.
     pub(crate) fn reserve(
         &mut self,
         expect: Expect,
@@ -92,8 +93,9 @@ impl Commands {
         self.remove_field(expect, names, entry.mode, &entry.id.hex()[..], term);
     }
 
-    /// Ends the lock's pause in this term, because its earlier holder has returned and released it. The record of that has to
-    /// outlast the pauses that have begun, which take `span`, and the sentinels' votes from within them.
+    /// Ends the lock's pause at the master that `term` identifies. The pause waits for earlier holders, and the only one has
+    /// returned and is releasing the lock. A key records that. It lives for `span`, the length of the pause, and then until the
+    /// sentinels' answers from within the pause have expired.
     pub(crate) fn end_pause(&mut self, names: &Names, term: &str, span: Duration) {
         let (key, record) = (names.pause_key(), format!("{term} returned"));
         self.push(
@@ -113,8 +115,8 @@ impl Commands {
         }
     }
 
-    /// Removes a reservation, a period or a stored pause. With `holder`, the entry is removed only if it contains this id or
-    /// term. The key then lives only as long as the other entries.
+    /// Removes a reservation, a period or a stored pause. With `holder`, the entry is removed only if its value contains that
+    /// text, which is the id of a member or of a master's term. Afterwards the key lives only as long as its other entries.
     pub(crate) fn remove_field<'a>(
         &mut self,
         expect: Expect,
@@ -127,12 +129,12 @@ impl Commands {
         self.eval(expect, &REMOVE_FIELD, words![names.reservation_key(mode)], &arguments);
     }
 
-    /// For the doctor: tries the scripts of `reconnect` and `fencing_clock` on a lock that nobody uses, and leaves no key.
-    /// Returns how many replies the caller gets. The last two have the run id and the replication id.
+    /// For `portalock doctor`: tries the scripts of `reconnect` and `fencing_clock` on a lock that nobody uses, and leaves no
+    /// key. Returns how many replies the caller gets. The last two have the run id and the replication id.
     pub(crate) fn try_scripts(&mut self, names: &Names, declares_all: bool) -> usize {
         let master_key = Names::master_key(names.slot()).replace("portalock", "doctor:portalock");
-        // Create the master's key with an expiry. The script would give it none, and it would stay for ever if the connection
-        // ended before the removal below.
+        // Create the key that says since when the server is the master, and give it an expiry. The script would create it without
+        // one, and it would stay for ever if the connection ended before the removal below.
         self.push(Expect::BestEffort, words!["SET", master_key.as_str(), "1 0", "PX", "3600000"]);
         let (before, second) = (self.asked.len(), Duration::from_secs(1));
         let assumed = AssumedTerm {

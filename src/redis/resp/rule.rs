@@ -14,11 +14,11 @@ pub(crate) const EXPIRE: &str = "+expire";
 pub(crate) const GUARD: &str = "+persist";
 pub(crate) const SLOTS: &str = "+cluster|slots";
 pub(crate) const STATE: &str = "+cluster|info";
-/// Only a URL with the id of a node needs it.
+/// Needed only if the URL has the id of a cluster node.
 pub(crate) const NODE_ID: &str = "+cluster|myid";
-/// Only servers before Redis 6.2.2 need it.
+/// Needed only at servers before Redis 6.2.2.
 pub(crate) const HELLO: &str = "+hello";
-/// Only servers without `HELLO` need it.
+/// Needed only at servers without `HELLO`.
 pub(crate) const ROLE: &str = "+role";
 pub(crate) const DATABASE: &str = "+select";
 /// `NAME` stands for the lock's name, or for the common beginning of several names.
@@ -27,14 +27,14 @@ pub(crate) const KEY: &str = "~NAME*-fence";
 /// The counter of tickets.
 pub(crate) const LINE_KEY: &str = "~NAME*-lock-line";
 
-/// What the end of a period needs.
+/// The commands that a user needs to end a period early.
 pub(crate) const END_PERIOD: &str = "+eval +time +hdel +hlen +pttl +pexpire";
 
 /// The reservations.
 pub(crate) const HOLD_KEY: &str = "~NAME*-lock-hold*";
 /// The key that says since when the server is the master.
 pub(crate) const MASTER_KEY: &str = "~*portalock-master";
-/// Both together.
+/// [`HOLD_KEY`] and [`MASTER_KEY`] together.
 pub(crate) const HOLD_KEYS: &str = "~NAME*-lock-hold* ~*portalock-master";
 
 /// The rules that differ in a cluster. Lock names with braces can need others.

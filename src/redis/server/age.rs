@@ -13,8 +13,8 @@ use crate::redis::reservations::{AgeSource, Quorum, Replication, clock_key};
 use crate::redis::resp::{Commands, field, millis_of};
 
 impl BlockingConnection<'_> {
-    /// Returns the least age that a claim for this lock would find for the master's term. `None` if the server does not tell its
-    /// time or its term.
+    /// Returns for how long, at least, a claim for this lock would find the server to have been the master. `None` if the server
+    /// does not tell its time, or the id that tells it from other masters.
     pub(crate) fn age_of_master(
         &mut self,
         names: &Names,

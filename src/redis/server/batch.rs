@@ -34,8 +34,8 @@ pub(crate) enum Lane {
     Lock(ByChannel),
     /// One command that counts the members for many waiters. The number gives each such command its own lane.
     Counts(u64),
-    /// One question of a semaphore, or all questions about one ticket. These never overtake a join or a leave, because they have
-    /// to see its effect.
+    /// One request of a semaphore, such as a count of its slots, or all requests about one ticket of its queue. These never
+    /// overtake a join or a leave, because their answers have to include its effect.
     Inquiry(u64),
 }
 
@@ -70,13 +70,13 @@ pub(super) struct Label {
     pub(super) owner: Option<Owner>,
     pub(super) priority: Priority,
     pub(super) queued: Time,
-    /// The number that `Confirmation` has given to the batch's next unanswered pong.
+    /// `Confirmation` numbers all pongs that the connection owes. This is the number of the batch's next pong without a reply.
     pub(super) next_pong: u64,
 }
 
 impl Label {
-    /// How many bytes of the send queue's window these commands take. Vital ones take none: otherwise the renewals of many holds
-    /// would fill the window, and nothing else would be sent.
+    /// How many bytes these commands count towards the limit for bytes in flight (the send queue's window). Vital ones count as
+    /// none: otherwise the renewals of many holds would fill the window, and nothing else would be sent.
     pub(super) fn window(&self, commands: &Commands) -> usize {
         if self.priority == Priority::Vital { 0 } else { commands.bytes.len() }
     }

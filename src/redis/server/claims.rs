@@ -80,8 +80,8 @@ impl Claims {
         }
     }
 
-    /// Prolongs the entry if the client has seen sentinels that its URL does not name. After their failover the old master goes
-    /// on for a while, and the entry has to cover that time.
+    /// Prolongs the entry if the client has seen sentinels that its URL does not name. After such sentinels have promoted a
+    /// replica, the old master still acts as a master for a while, and the entry has to cover that time.
     pub(crate) fn extend(&self, entry: &mut Entry) {
         if self.hidden_sentinels.as_ref().is_some_and(|hidden| hidden.are_seen()) {
             entry.life = entry.needed + DEMOTED_WITHIN;
@@ -202,7 +202,8 @@ impl Claims {
                 }
                 if let Some(hidden) = &self.hidden_sentinels {
                     hidden.note_claim(self.sentinels.take(), outcome.is_in_pause);
-                    // The claim was sent before the sentinels were seen, so its times are too short. Have it repeated.
+                    // The claim was sent before the sentinels were seen, so its entry was not prolonged to cover their failover.
+                    // Have the claim repeated.
                     if hidden.are_seen() && !is_extended {
                         outcome.verdict = Verdict::Void;
                     }
@@ -265,7 +266,8 @@ impl Claims {
     }
 
     fn refused(&mut self, refusal: &Refusal) -> Result<Verdict> {
-        // An error that names no command of the script is about the keys that the script declares.
+        // If the error names no command in the script, the cluster has refused the script for the keys that it declares. Repeat
+        // the claim with only one declared key.
         if matches!(refusal.reason, Reason::CrossSlot | Reason::TryAgain)
             && matches!(refusal.split_command(), (_, None))
         {

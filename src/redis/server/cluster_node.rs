@@ -1,8 +1,8 @@
 //! A URL for one server that leads to a node of a cluster.
 //!
-//! Each node counts only its own subscribers, so each master would grant the same lock. The first login finds out that
-//! the server is a node, and fails. Later logins ask for the number of masters. Because a user may not be allowed to ask
-//! that, each attempt also touches a key of its lock, which only one node of a cluster accepts.
+//! Each node counts only its own subscribers, so each master would grant the same lock. The first login finds out that the server
+//! is a node, and fails. Later logins ask how many masters there are. The user may lack the right to ask that, so each attempt
+//! also sends a harmless write to a key of its lock. Only one node of a cluster accepts that write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

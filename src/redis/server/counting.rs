@@ -51,8 +51,8 @@ impl Counting {
         let mut bytes = 0;
         let fits = |count: &&Count| {
             bytes += count.owner.names.channel().len();
-            // Limit the command to the send queue's window, because health checks have to wait until all of it is sent. A reader
-            // needs two channel names, hence the factor.
+            // Keep the command within `WINDOW`, the limit for bytes in flight, because health checks have to wait until all of it
+            // is sent. The factor 2 is for readers, whose count names two channels.
             2 * bytes <= WINDOW
         };
         let number = self.due.iter().take_while(fits).count();

@@ -10,9 +10,10 @@ use crate::redis::resp::{Expect, hello};
 /// The setting of Valkey that turns the fault on and off.
 pub(crate) const GARBLING_SETTING: &str = "min-io-threads-avoid-copy-reply";
 
-/// The echo that a connection publishes after its first join.
+/// The test for garbled echoes: after its first join, a connection publishes one message to itself.
 ///
-/// The join is sent before the login has shown the kind of server. So the test goes to every server, and costs no round trip.
+/// The first join is sent before the login has shown the kind of server. The test goes with it, so that it costs no round trip,
+/// and therefore goes to every kind of server.
 #[derive(Default)]
 pub(super) struct EchoTest {
     progress: EchoProgress,
@@ -43,7 +44,7 @@ impl EchoTest {
         self.is_suspect && self.progress == EchoProgress::Sent
     }
 
-    /// Reads what has come in the place of a reply. Returns `true` if it is a piece of an echo.
+    /// Checks the value that has arrived where the reply to `expect` is due. Returns `true` if it is a piece of a garbled echo.
     ///
     /// Every command that publishes is checked, not only the test, because the server's settings can change while it runs.
     pub(super) fn finds_garbling(&mut self, expect: Expect, value: &Value) -> bool {

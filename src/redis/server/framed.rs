@@ -86,8 +86,9 @@ impl<T: Transport> Framed<T> {
 
     /// Consumes the expected replies `text`, if they come next, without the slower parser.
     ///
-    /// The parser may hold the beginning of an incomplete value. Its rest cannot be mistaken for `text`, which contains the
-    /// random id of a member or the number of the connection.
+    /// The parser may have read only the beginning of a value, so that the received bytes begin with the rest of that value.
+    /// Those bytes cannot be mistaken for `text`: it contains the random id of a member, the server's number for the connection,
+    /// or line breaks, which none of the library's messages has.
     pub(super) fn take(&mut self, text: &[u8]) -> Result<Match, ConnectionError> {
         if !self.parser_is_dry || !self.transport.is_connected() {
             return Ok(Match::Other);

@@ -1,5 +1,6 @@
-//! Notices sentinels that watch a server which the URL names by its address. After their failover the old master goes on
-//! for some seconds, and a proxy that checks for `role:master` sends clients to both.
+//! Notices sentinels that watch the server although the URL has only the server's own address. After they have promoted a
+//! replica, the old master still calls itself a master for some seconds. A proxy that checks for `role:master` then sends clients
+//! to both.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,7 +14,8 @@ pub(crate) struct HiddenSentinels {
     /// Whether the sentinels were counted for the warning in [`warn`](Self::warn). The client asks only once, even if the server
     /// refuses.
     is_warning_decided: AtomicBool,
-    /// Whether a claim has seen sentinels. This is never reset, because each failover disconnects them for a moment.
+    /// Whether a claim has seen sentinels. A later count of zero does not reset this, because each failover disconnects the
+    /// sentinels for a moment.
     are_seen: AtomicBool,
     /// Whether a claim has counted the sentinels since the latest pause.
     are_counted: AtomicBool,

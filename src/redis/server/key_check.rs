@@ -51,7 +51,8 @@ impl KeyCheckSupport {
             }
             let answer = refusal.to_string();
             log::debug!(answer = answer.as_str(); "this client cannot see reservations");
-            // Other locks of the connection may have other rights.
+            // Stop checking for a while, unless the refusal is only about this lock's keys. The keys of other locks on the
+            // connection may still be readable.
             if !matches!(refusal.reason, Reason::Forbidden(Lacks::Name) | Reason::Moved) {
                 self.blind_until = Some(now + BLIND_FOR);
             }

@@ -1,5 +1,6 @@
-//! The `UNSUBSCRIBE` commands that have no reply yet. A cluster node also ends subscriptions by itself, and a shared connection
-//! has to repeat a leave that the server refuses. Both need to know the channels.
+//! The `UNSUBSCRIBE` commands ("leaves") that have no reply yet. Their channels are kept for two reasons: to tell a confirmation
+//! from the message by which a cluster node ends a subscription by itself, and to repeat a leave that the server refuses on a
+//! shared connection.
 
 use std::collections::VecDeque;
 

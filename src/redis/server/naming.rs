@@ -1,4 +1,5 @@
-//! A server may refuse `CLIENT SETNAME`. Exclusion needs no name, but other clients find a connection only by it.
+//! Handles a server that refuses `CLIENT SETNAME`. A lock excludes others without a connection name, but other clients need the
+//! name to find a member's connection.
 
 use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;

@@ -7,13 +7,15 @@ use super::framed::Framed;
 use crate::redis::resp::{Commands, Expect, Side};
 use crate::redis::transport::Transport;
 
-/// The second socket of a connection to a server that speaks only RESP2. There, a connection with subscriptions cannot
-/// send other commands.
+/// The second socket of a connection to a server that speaks only RESP2. There, a connection with subscriptions cannot send other
+/// commands.
 ///
-/// The sockets take turns, in *waves*: a wave is sent when the one before it is answered, and has the next step of every
-/// lane. So the server executes the commands of a lane in order, as on one socket, and all locks share the round trip that
-/// a change of the socket costs. The order of what comes back is not kept: a message and an answer can overtake each other.
-/// The explorer of the protocol covers that case (`two_streams`).
+/// Commands on two sockets could overtake each other. So the sockets take turns: a *wave* of commands goes to one socket, and the
+/// next wave goes to the other once the first is answered. Each wave has the next commands of every [`Lane`]. So the server
+/// executes the commands of a lane in order, and all locks share the round trip that a change of the socket costs.
+///
+/// The order of what comes back is not kept: a message and an answer can overtake each other. The explorer of the protocol covers
+/// that case (`two_streams`).
 pub(super) struct CommandSocket<T> {
     pub(super) framed: Framed<T>,
     /// The socket that the first wave uses. That wave may already be in flight.
@@ -25,7 +27,8 @@ pub(super) struct CommandSocket<T> {
 #[derive(Default)]
 struct Wave {
     unsent: VecDeque<Step>,
-    /// For each lane, how many steps of this wave its later commands must not overtake.
+    /// For each lane, how many of its steps are in this wave. The lane's later commands must not go into an earlier wave. A
+    /// `PING` that ends a batch is not counted.
     lanes: HashMap<Lane, usize>,
 }
 
@@ -42,7 +45,8 @@ impl<T: Transport> CommandSocket<T> {
 
     /// Puts each step of a batch into the earliest wave that keeps the order of its lane.
     pub(super) fn add(&mut self, lane: &Lane, mut label: Label, commands: &Commands) {
-        // Add nothing to a wave in flight while another waits. Otherwise the first might never end, and the second never be sent.
+        // Add nothing to the wave in flight while another wave waits. Otherwise the wave in flight might never end, and the
+        // waiting one would never be sent.
         let is_closed = self.waves.len() > 1 && self.waves[0].unsent.is_empty();
         let mut wave = self.last_wave_of(lane).unwrap_or(usize::from(is_closed));
         let steps = commands.steps();

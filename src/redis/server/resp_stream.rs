@@ -1,5 +1,6 @@
-//! One connection to a server. It sends commands, through the send queue of a shared connection and with RESP2 through a wave,
-//! and reads the replies and messages in stream order.
+//! One connection to a server. It sends commands, and reads the replies and messages in the order of their arrival. On a shared
+//! connection, commands may first wait in the [`SendQueue`]. With RESP2, they also wait for their socket's turn (see
+//! [`CommandSocket`]).
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -197,8 +198,8 @@ impl<T: Transport> RespStream<T> {
         self.role.only_observes = true;
     }
 
-    /// Prepares an observer's connection for a lock. Returns `false` unless the server owes only the confirmations that response
-    /// channels are dropped: a lock could take any other reply for its own.
+    /// Prepares an observer's connection for use by a lock. Returns `false` if replies are outstanding, because the lock could
+    /// take them for its own. Only confirmations that the observer has left its response channels may still come.
     pub(crate) fn end_observing(&mut self) -> bool {
         self.role.only_observes = false;
         self.asked.iter_mut().for_each(|batch| batch.label.owner = None);
@@ -397,8 +398,8 @@ impl<T: Transport> RespStream<T> {
         }
     }
 
-    /// Writes commands to the output, after a question for the role if they need one. The question is added only at this point:
-    /// later commands rely on it too, so it must not wait in a queue while they overtake it.
+    /// Writes commands to the output. If they need a master, a question for the server's role goes first. That question is not
+    /// added when the commands are queued: commands that overtake them would rely on it although it has not been sent.
     fn transmit(&mut self, label: Label, commands: &Commands, now: Instant) {
         if commands.need_master {
             let mut questions = self.commands_of(None);
@@ -504,8 +505,9 @@ impl<T: Transport> RespStream<T> {
         self.pending.is_none()
     }
 
-    /// Whether a subscription may have reached the server. The first one is sent together with the login of its socket. With
-    /// RESP2, commands for the other socket may still be waiting then.
+    /// Whether a subscription may have reached the server. That is possible before the login is answered, because the first
+    /// subscription is sent together with the login of its socket. With RESP2, commands for the other socket may still be unsent
+    /// then.
     pub(crate) fn may_have_subscribed(&self) -> bool {
         let is_sent = self.second.as_ref().is_some_and(|second| second.side() == Side::Channels);
         self.is_logged_in() || self.is_connected() && (is_sent || self.has_sent_all())
@@ -666,7 +668,8 @@ impl<T: Transport> RespStream<T> {
         if expect.is_owed()
             && let Some(Batch { label, .. }) = self.asked.front_mut()
         {
-            // Only a refused note removal or `BUSY` counts as dropped. Any other refusal of a pong ends the membership.
+            // The ping stays unanswered if the server has refused to remove a note, or has refused a pong with `BUSY`. Other
+            // refusals of a pong need no record here, because they end the membership.
             let is_dropped = refusal
                 .is_some_and(|refusal| expect != Expect::Pong || refusal.reason == Reason::Busy);
             self.confirmation.pong_ended(label.next_pong, is_dropped, self.timeline.time(now));
@@ -721,7 +724,7 @@ impl<T: Transport> RespStream<T> {
         if let Expect::Claimed { id, .. } = expect {
             return Some(self.reservations.script_not_run(id));
         }
-        // The owner gets only the reply to the repeated script, so take it out of `answered_to`.
+        // The owner must get only the reply to the repeated script, and not this refusal. So take the owner out of `answered_to`.
         if let (Some(mut copy), Some(owner)) = (sent.copy, self.answered_to.take()) {
             copy.send_text(0);
             self.queue_as(Priority::Urgent, &mut copy, now, &owner);
@@ -912,8 +915,8 @@ impl<T: Transport> RespStream<T> {
     /// Notes that a message which the connection published to itself has come back. `sent` is when it was queued. The message can
     /// come before the reply to its `PUBLISH`.
     pub(crate) fn note_returned(&mut self, sent: Instant, now: Instant) {
-        // After the machine was suspended, `sent` converts to too late a time, which would extend the deadline. So use the time
-        // of the oldest unanswered batch.
+        // Go by the time at which the oldest unanswered batch was queued, and not by `sent`. If the machine was suspended
+        // meanwhile, `sent` converts to too late a time, which would wrongly extend the holder's deadline.
         let queued = self.asked.front().map(|batch| batch.label.queued);
         if let Some(queued) = queued.filter(|queued| *queued <= self.timeline.time(sent)) {
             self.confirmation.answered(queued, self.timeline.time(now));

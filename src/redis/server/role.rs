@@ -1,10 +1,11 @@
-//! Makes sure that a server is the only master. After a failover, a host name or a load balancer may lead to another
-//! server, while the old one goes on as a replica. Subscriptions at a replica exclude nobody.
+//! Makes sure that a server is the only master. After a failover, a host name or a load balancer may lead to another server,
+//! while the old one goes on as a replica. Subscriptions at a replica exclude nobody.
 //!
-//! So the server is asked for its role before each command from which a grant or a confirmation can follow, in the same write.
+//! So the server is asked for its role before each command that can grant a lock or extend a holder's deadline. The question is
+//! sent together with the command.
 //!
-//! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a write goes with these commands,
-//! which a replica refuses as `READONLY`.
+//! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a harmless write is sent too, which a
+//! replica refuses as `READONLY`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,11 +43,12 @@ pub(super) struct RoleWatch {
     names: Option<Arc<Names>>,
     asked: Instant,
     answered: Instant,
-    /// The bytes of the master's reply to `HELLO 3`, to recognise it without the parser. That reply comes before those to a join,
-    /// and once the parser runs it consumes them all, so that they could not be compared as bytes.
+    /// The bytes of the master's reply to `HELLO 3`, to recognise that reply without the parser. If the parser read it, the
+    /// parser would also consume the replies to the join that follows, and those would miss the fast comparison with their
+    /// expected bytes.
     expected: Option<Vec<u8>>,
-    /// The check for one of several cluster masters. `None` if sentinels or a cluster have named the server, or with
-    /// `cluster_node=pinned`.
+    /// The check that the server is not one of several masters of a cluster. `None` if sentinels or a cluster have named the
+    /// server, or with `cluster_node=pinned`.
     node: Option<NodeCheck>,
     sentinels: Sentinels,
 }
@@ -152,8 +154,8 @@ impl RoleWatch {
                 let mut text = Vec::new();
                 self.expected = writer::reply(&mut text, reply).map(|()| text);
                 self.read_role(RoleQuestion::Hello3, reply)?;
-                // This `HELLO` was allowed because no user was logged in yet. An old server applies the user's ACL rules to the
-                // next.
+                // The login's `HELLO` was allowed because no user was logged in yet. An old server applies the user's ACL rules
+                // to each later `HELLO`, and so may refuse it.
                 self.may_refuse |= hello::version(reply).is_some_and(|its| its < FREE_HELLO);
                 Ok(())
             }
@@ -193,7 +195,8 @@ impl RoleWatch {
 
     /// Handles a reply without a role. Warns once in a process.
     fn note_refusal(&mut self, question: RoleQuestion, reply: &Value) {
-        // The login of RESP2 asks both ways, `ROLE` last, and one answer is enough.
+        // A RESP2 login asks for the role with `HELLO` and then with `ROLE`. A refusal of one does not matter if the other has
+        // been answered, or is still to come.
         let has_other_way =
             self.question.map_or(question == RoleQuestion::Hello2, |its| its != question);
         if has_other_way {

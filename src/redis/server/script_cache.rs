@@ -18,7 +18,8 @@ pub(super) struct SentHash {
     /// The position in the batch, counted from its end: this command's reply is next when so many replies are outstanding.
     pub(super) left: usize,
     script: &'static Script,
-    /// The command, to repeat it. `None` for a claim, which its hold repeats together with the questions for the master's term.
+    /// A copy of the command, to repeat it with the script's text. `None` for a claim: its hold sends the whole claim again,
+    /// including the `INFO` that has to follow the script.
     pub(super) copy: Option<Commands>,
 }
 

@@ -1,8 +1,9 @@
-//! Decides what a shared connection sends next. Its locks can ask for more than the network carries. So only a window of
-//! their commands is in flight, and what keeps a hold alive never waits behind more than that.
+//! Decides what a shared connection sends next. Its locks can produce commands faster than the network carries them, which would
+//! delay the pongs and health checks that keep holds alive. So only a limited number of bytes (the *window*) is in flight, and
+//! the other commands wait here. Pongs and health checks never wait here.
 //!
-//! The commands of one lock keep their order, so for the protocol the queue is only a delay of the network. It grows with the
-//! acquires that are running, and not with time: each waits for its replies, and one that gives up withdraws its join.
+//! The commands of one lock keep their order, so to the protocol this queue looks like a slow network. The queue cannot grow
+//! without limit: each running acquire waits for its replies, and one that gives up withdraws its join.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -41,8 +41,8 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// Counts what logins have found out about the server: that it needs RESP2, and that it is a cluster node. The login that
-    /// finds out fails, so a caller tries again if this number has risen.
+    /// How many of two facts the client's logins have found out: that the server needs RESP2, and that it is a cluster node. A
+    /// login that finds out one of them fails, so a caller tries again if this number has risen.
     pub(crate) fn learned(&self) -> u8 {
         u8::from(self.version.is_resp2()) + u8::from(self.cluster_node.is_found())
     }
@@ -52,7 +52,8 @@ impl Access {
         loop {
             let before = self.learned();
             match attempt() {
-                // These errors have used up the caller's time, so do not retry. Any discovery was made by another connection.
+                // These errors have used up the caller's time, so do not retry. If `learned` has risen meanwhile, that was the
+                // work of another connection.
                 Err(error) if matches!(error.status(), Status::Unclear | Status::Timeout) => {
                     return Err(error);
                 }
@@ -98,8 +99,9 @@ impl Server {
         &self.access.version
     }
 
-    /// How the URL leads to the server: through sentinels, or by this address. Each way has its own key for the master's age (see
-    /// `clock_key`). `None` for a cluster node or a memory server, where all clients use one key.
+    /// How the URL leads to the server: through sentinels, or by this address. Each way has its own key that says since when the
+    /// server is the master (`clock_key` explains why). `None` for a cluster node or a memory server, where all clients use one
+    /// key.
     pub(crate) fn way(&self) -> Option<String> {
         match (&self.kind, &self.location) {
             (Kind::Node(..), _) | (_, Location::Local(_)) => None,

@@ -1,5 +1,5 @@
-//! Reads what a server says about its own past. Claims and the doctor both use this, so that the doctor predicts the pause of a
-//! claim.
+//! Reads a server's uptime, and whether it has ever been a replica. Claims and `portalock doctor` share this code, so that the
+//! doctor predicts the same pause that a claim would meet.
 
 use std::time::Duration;
 

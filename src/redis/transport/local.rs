@@ -12,7 +12,7 @@ pub trait LocalServer: fmt::Debug + fmt::Display + Send + Sync {
     fn connect(&self) -> io::Result<(Box<dyn LocalSession>, OwnSocket)>;
 }
 
-/// The client's end of such a connection. Dropping it ends the connection.
+/// The client's end of a connection to a [`LocalServer`]. Dropping it ends the connection.
 pub trait LocalSession: Send + Sync {
     /// Takes bytes and returns how many it took.
     fn send(&self, bytes: &[u8]) -> io::Result<usize>;

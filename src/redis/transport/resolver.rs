@@ -1,6 +1,6 @@
-//! Asks the system's resolver for all threads of the process. A look-up cannot be cancelled, and takes seconds if one packet is
-//! lost. So callers share it, and repeat a slow one on another thread. No answer is kept for later callers: the name may lead
-//! to another server by then.
+//! Looks up host names with the system's resolver, for all threads of the process. A look-up cannot be cancelled, and takes
+//! seconds if one packet is lost. So callers that want the same name share one look-up, and a slow look-up is repeated on another
+//! thread. No answer is kept for later callers: the name may lead to another server by then.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -15,7 +15,8 @@ use crate::base::threads::{spawn, spawn_finder};
 
 /// A look-up without an answer is repeated after this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
-/// The most look-ups of one name at a time. By default glibc gives a silent name server 10 s.
+/// The most look-ups of one name at a time. By default glibc waits 10 s for a silent name server, and one look-up starts each
+/// second.
 const AT_ONCE: usize = 10;
 /// For how long after the beginning of a look-up its answer counts as up to date.
 const FRESH: Duration = Duration::from_secs(2);

@@ -10,8 +10,8 @@ use socket2::{Domain, Socket, Type};
 use crate::base::descriptors::above_standard_streams;
 use crate::base::fork::{Generation, sockets};
 
-/// A socket of this process. A forked child closes its copy through the list of [`sockets`]. Dropping the value there
-/// does nothing, because its descriptor number may belong to another file by then.
+/// A socket of this process. A forked child closes its copy through the list of [`sockets`]. Dropping this value in the child
+/// does nothing, because the descriptor's number may belong to another file by then.
 pub struct OwnSocket {
     socket: ManuallyDrop<Socket>,
     generation: Generation,

@@ -16,8 +16,8 @@ use super::tls::{Tls, TlsSession};
 use super::validity::Validity;
 use crate::base::options::KEEPALIVES;
 
-/// Limits the wait for keepalive probes: on an idle connection they begin after half of this time at the latest. Firewalls and
-/// NAT devices forget a connection that is silent for longer, and health checks may be too rare to prevent that.
+/// TCP keepalive probes begin after half of this time at the latest, unless the user has set a time. Firewalls and NAT devices
+/// forget a connection that is idle for longer, and health checks may be too rare to prevent that.
 const LONGEST_PROBED: Duration = Duration::from_secs(600);
 
 /// How to connect to a server.

@@ -161,8 +161,8 @@ fn roots(ca_file: Option<&Path>) -> Result<RootCertStore> {
     Ok(roots)
 }
 
-/// When a certificate expires. `None` if it never does. The verifier reports the date of an expired certificate before
-/// it checks anything else, so it is asked about the year 9999. No second parser for dates is needed.
+/// When a certificate expires. `None` if it never does. To avoid a parser for certificates, this asks the verifier whether the
+/// certificate is valid in the year 9999. The verifier checks the date first, and its error contains the expiry.
 fn end_of(certificate: &CertificateDer<'static>) -> Option<Duration> {
     const LATE: Duration = Duration::from_secs(253_402_300_799); // The last second of the year 9999.
     let mut roots = RootCertStore::empty();
@@ -199,9 +199,9 @@ impl TlsSession {
         self.connection.is_handshaking()
     }
 
-    /// How long the certificate chain stays valid. `None` before the server has sent it. The verifier is asked about
-    /// later times, in a binary search. So the certificate of the chain that expires first counts, and no second parser
-    /// for dates is needed.
+    /// How long the certificate chain stays valid. `None` before the server has sent it. A binary search finds the latest time at
+    /// which the verifier still accepts the chain. That covers all certificates of the chain, and needs no parser for their
+    /// dates.
     pub(super) fn validity(&self) -> Option<Validity> {
         let Some(verifier) = &self.verifier else {
             return Some(Validity::Unverified);

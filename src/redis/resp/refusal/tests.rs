@@ -117,8 +117,9 @@ const WITH_COMMAND: [(NamedCommand, &str); 6] = [
     (EvalSha, "NOPERM User {user} has no permissions to run the 'evalsha' command"),
 ];
 
-/// Each way to fill the names of an error. The names are all string literals of the classifier's source, so that a word that it
-/// looks for later is tested too. A user's name has no spaces, so it takes one word of a literal at a time.
+/// Returns copies of an error with different names in place of `{user}` and `{name}`. The names are the string literals of
+/// `refusal.rs`, so every word that the classifier looks for is tried as a name, even one that is added later. A user's name has
+/// no spaces, so it takes one word of a literal at a time.
 fn with_names(error: &str) -> Vec<String> {
     let code = include_str!("../refusal.rs").lines().filter(|line| !line.trim().starts_with("//"));
     let literals = Vec::from_iter(code.flat_map(|line| line.split('"').skip(1).step_by(2)));
