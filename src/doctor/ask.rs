@@ -163,7 +163,8 @@ pub(super) fn config(connection: &mut BlockingConnection) -> Result<Reading> {
     let mut all = Map::new();
     for reply in questions(connection, settings.iter().map(|words| &words[..]))? {
         match reply {
-            // A server may not know some settings, and leaves them out. If it refuses one, it refuses all.
+            // A setting that the server does not know gives an empty reply. A refusal is about `CONFIG GET` itself, so no
+            // setting can be read.
             Reply::Refused(refusal) => return Ok(Err(refusal.to_string())),
             reply => all.extend(map(reply)),
         }
@@ -255,7 +256,7 @@ fn rights(
     for right in RIGHTS.into_iter().chain(besides) {
         found.push((right, dry_run(connection, user, &words.real(right))?));
     }
-    // If the server refuses dry runs, the harmless commands are sent.
+    // Where `ACL DRYRUN` gave no answer, test the right by really sending a harmless form of its command.
     for (right, standing) in &mut found {
         if let (Permission::Unknown, Some(harmless)) = (&*standing, words.harmless(*right)) {
             *standing = Permission::of(&question(connection, &harmless)?);
@@ -270,11 +271,11 @@ fn rights(
     Ok(found)
 }
 
-/// Sends the two commands that disconnect silent members, in the form that a waiter uses on this kind of server. A
-/// permission says nothing about the form: Kvrocks allows `CLIENT LIST`, but not with `TYPE`.
+/// Sends `CLIENT LIST` and `CLIENT KILL` exactly as a waiter does to reap silent members. A server can allow a command and
+/// still refuse its arguments: Kvrocks allows `CLIENT LIST`, but not with `TYPE`.
 ///
-/// Like a waiter, this sends `CLIENT KILL` only if the list has worked. On Kvrocks the kill would end every subscriber,
-/// whatever the id.
+/// Like a waiter, this sends `CLIENT KILL` only if the list has worked. On Kvrocks, `CLIENT KILL ID … TYPE pubsub` would end
+/// every subscriber, whatever the id.
 fn try_reaping(
     connection: &mut BlockingConnection,
     names: &Names,
@@ -352,7 +353,7 @@ fn subscribe(
                     (Status::Denied, Some(Cause::ForbiddenName)) => Permission::NoName,
                     (Status::Denied, _) => Permission::NoCommand,
                     (_, Some(Cause::UnknownCommand)) => Permission::Missing,
-                    // Any other error comes after the check of permissions.
+                    // The server checks permissions first, so any other error shows that the command is allowed.
                     _ => Permission::Given,
                 };
                 stand(right, permission);

@@ -147,7 +147,7 @@ fn hidden_nodes(layout: &Layout) -> Option<Finding> {
     ))
 }
 
-/// Why a node without slots is a problem.
+/// Why a node that has no hash slots and is no replica is a problem.
 const SPARE: &str = "it has no locks, and does not take over from a master that fails";
 
 fn spare(place: &str) -> Finding {

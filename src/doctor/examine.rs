@@ -109,7 +109,8 @@ fn of_failure(error: &Error) -> Option<Finding> {
     }
 }
 
-/// A finding if a member of the lock uses another database than the URL, or if the URL names one.
+/// Warns if a member of the lock uses another database than `own`, which is that of the URL. Otherwise, if `own` is not 0,
+/// points out that all databases share the locks.
 fn of_databases(own: i64, members: &[Member]) -> Option<Finding> {
     let others: BTreeSet<_> =
         members.iter().filter_map(|member| member.database).filter(|db| *db != own).collect();

@@ -12,7 +12,7 @@ use crate::redis::resp::{Reply, SENTINELS_CHANNEL};
 use crate::redis::server::{BlockingConnection, DEMOTED_WITHIN};
 use crate::routing::Target;
 
-/// The default session timeout and grace of the command, which are longer than those of the library.
+/// The default session timeout plus the default grace of `portalock run`. The library's defaults are shorter.
 const OF_COMMAND: Duration = Duration::from_secs(20);
 
 /// Whether the URL names one server, and neither sentinels nor a cluster.
@@ -66,8 +66,9 @@ pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
     })
 }
 
-/// A finding for locks with `reconnect`, if sentinels watch the server but the URL names the server directly. Reservations then
-/// have to outlast the time in which the old master still runs. `holders` are the [`times_of_holders`].
+/// A finding for locks with `reconnect`, if sentinels watch the server but the URL names the server directly. After a failover,
+/// holders then stay at the old master until it is made a replica, so the new master's pause has to outlast that. `holders` are
+/// the [`times_of_holders`].
 pub(super) fn of_reservation_time(
     sentinels: i64,
     target: &Target,

@@ -66,7 +66,7 @@ fn no_writes(words: &str) -> Finding {
 }
 
 fn no_settings(words: &str) -> Finding {
-    // An unknown command was renamed, and no ACL rule can allow it. So give other advice.
+    // If the server does not know `CONFIG`, the command was renamed. No ACL rule can allow it then, so do not suggest one.
     let fix = match Refusal::new(words).reason {
         Reason::UnknownCommand => {
             "compare the server's configuration file, or the settings in the provider's console, with \

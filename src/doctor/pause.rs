@@ -12,7 +12,7 @@ use crate::protocol::Names;
 use crate::redis::server::{BlockingConnection, DEMOTED_WITHIN};
 use crate::routing::Target;
 
-/// The default session timeout of the command, and also its grace.
+/// The default of both `--session-timeout` and `--grace` of `portalock run`.
 const OF_COMMAND: Duration = Duration::from_secs(10);
 
 /// The time of a failover if `down-after-milliseconds`, or `cluster-node-timeout`, is 5000. If failovers take longer, the
@@ -20,7 +20,8 @@ const OF_COMMAND: Duration = Duration::from_secs(10);
 const QUICK_SENTINELS: Duration = Duration::from_secs(8);
 const QUICK_CLUSTER: Duration = Duration::from_millis(10_500);
 
-/// The shortest `max_pause` in whole seconds that leaves the library and the command a session of 4 s.
+/// The shortest `max_pause` in whole seconds with which the default session timeout is at least 4 s, both in the library and in
+/// `portalock run`.
 const SUGGESTED_MAX_PAUSE: Duration = Duration::from_secs(8);
 
 /// How long a new master pauses: for a lock with the caller's options, and for `portalock run` with its default grace.

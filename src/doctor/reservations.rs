@@ -107,7 +107,7 @@ impl Client {
         let lengths = pause::Lengths::new(target, options, sentinels)?;
         findings.push(pause::of_next_failover(target, &lengths));
         findings.extend(pause::offer_of_max_pause(target, &lengths));
-        // An error needs no finding here. If the server cannot be used, another finding says so.
+        // The errors of the two questions about the pause are ignored. If the server cannot be used, another finding says so.
         let left = || until.saturating_duration_since(Instant::now());
         if has_rights {
             let ask = |connection: &mut BlockingConnection| {

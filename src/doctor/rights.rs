@@ -17,7 +17,7 @@ pub(crate) enum Right {
     Token,
     /// To use the key that counts tickets, and to let it expire.
     Line,
-    /// In a cluster: to write to the slot of the lock.
+    /// In a cluster: to send `PERSIST`. The library uses this write to learn whether a master is cut off from the cluster.
     Guard,
     /// In a cluster: to ask which node has a slot.
     Slots,

@@ -10,7 +10,8 @@ use crate::redis::server::BlockingConnection;
 
 const NAME: &str = "scripts";
 
-/// Returns the name of a lock that nobody uses. The ACL pattern for the reservations of `name` covers all its keys.
+/// Returns the name of a lock that nobody uses. It begins like the reservation keys of `name`, so the ACL pattern that allows
+/// those keys also allows all keys of this lock.
 pub(super) fn unused_name(name: &str) -> String {
     format!("{name}-lock-hold-doctor-{:032x}", unique_id())
 }

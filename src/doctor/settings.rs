@@ -6,8 +6,8 @@ use super::finding::Finding;
 use super::seen::{Map, ServerInfo, number, span, speaks_resp2};
 
 const MIB: u64 = 1024 * 1024;
-/// With RESP2, the server may close a holder's idle connection if `timeout` is at most this many seconds. It is the default
-/// time between two health checks, and one second more because the server checks `timeout` once a second.
+/// With RESP2, the server may close a holder's idle connection if its setting `timeout` is at most this many seconds. Health
+/// checks use the connection every 10 s by default. One second is added because the server checks `timeout` once a second.
 const CHECKED_EVERY: u64 = 11;
 
 pub(super) fn settings(seen: &ServerInfo, config: &Map) -> Vec<Finding> {

@@ -12,14 +12,15 @@ use crate::redis::resp::ListedEntry;
 /// What a client says of itself, in an answer or in an entry.
 #[derive(Clone)]
 pub(super) struct Statement {
-    /// The bytes of the pong, for the fields that `pong` does not have.
+    /// The pong as it was received, for the fields that the parsed `pong` leaves out.
     pub(super) payload: Vec<u8>,
     pub(super) pong: wire::Pong,
 }
 
 impl Statement {
-    /// Reads a pong. `number` tells apart the pongs of old portalocker clients, which have no id. A member that says "held" but
-    /// has not been granted the lock, such as the first waiter of a semaphore, counts as waiting.
+    /// Reads a pong. `number` tells apart the pongs of old portalocker clients, which have no id. A member can answer "held"
+    /// while its program still waits, as the first waiter of a semaphore does, which holds only the gate. Such a member counts
+    /// as waiting.
     pub(super) fn read(payload: Vec<u8>, number: u32) -> Self {
         let mut pong = wire::read_pong(&payload, number);
         if let Standing::Queue { state: state @ State::Held, .. } = &mut pong.record.standing
@@ -127,8 +128,8 @@ impl Answers {
         self.channel.missing() + self.line.missing()
     }
 
-    /// How many silent clients no entry explains. A holder that is away explains one, because the server may still count its
-    /// old connection.
+    /// How many clients are silent for an unknown reason. One is subtracted for each holder that is away, because the server
+    /// may still count that holder's old connection.
     pub(super) fn unknown(&self) -> u64 {
         self.channel.missing().saturating_sub(self.away().len() as u64) + self.line.missing()
     }
@@ -184,8 +185,9 @@ impl Answers {
         }
         let states: BTreeMap<_, _> = self.pongs.iter().map(|one| (one.id(), one.state())).collect();
         let is_away = |entry: &&Statement| match states.get(entry.id()) {
-            // An answer with the entry's id normally shows that the holder is there. But locks on a shared connection pass
-            // their id on, so a waiter can have the id of the former holder whose period it waits for.
+            // A pong with the entry's id normally shows that its holder is connected. But on a shared connection, the next lock
+            // object with this name can reuse the id. So a waiter's pong does not show that the holder of a period is still
+            // there.
             Some(state) => *state == State::Waiting && entry.is_period(),
             None => true,
         };
@@ -230,8 +232,8 @@ impl Answers {
 }
 
 /// Merges the waiters in the line with the members of the lock channel, in the order in which they will get the lock. A waiter
-/// from the line comes after all members with a lower ticket, because the last of those calls it. From there on, it comes
-/// before the first waiter with a higher id.
+/// from the line comes after all members with a lower ticket, because it is called to a seat only by the last of them. Among
+/// the remaining members, it comes before the first waiter with a higher id.
 fn in_order<'a>(members: Vec<&'a Statement>, line: Vec<&'a Statement>) -> Vec<&'a Statement> {
     // For each member, the lowest ticket among it and the members after it.
     let mut callers = vec![None; members.len()];

@@ -1,4 +1,4 @@
-//! Drives a conversation: sends pings and other questions, and waits for their answers.
+//! Sends an observer's pings and other questions on its connection, and waits for the answers.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,8 +14,8 @@ use crate::protocol::{Name, Names};
 use crate::redis::resp::{Answer, Commands, Frame, Reason, Reply};
 use crate::redis::server::BlockingConnection;
 
-/// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends. The number is
-/// large enough for all locks of one semaphore.
+/// The most locks whose commands are sent in one batch, before any reply is read. A larger batch would fill the socket buffers
+/// of client and server. All locks of one semaphore fit into one batch.
 pub(super) const AT_ONCE: usize = 260;
 /// How many pings may be unanswered before the next ones wait. Otherwise a client that holds many locks would fall behind with
 /// its pongs.
@@ -188,15 +188,15 @@ impl<'a> Observer<'a> {
                         && let Some(at) = open.remove(&ping)
                     {
                         all[at] = self.close(ping);
-                        // Answers are coming again, so take back the growth of the window: a member that was only slow must not
-                        // be flooded.
+                        // Answers are coming again, so shrink `window`, the limit on open pings, if it was enlarged below.
+                        // Otherwise a member that was only slow would be flooded with pings.
                         window = window.min(open.len() + UNANSWERED);
                     }
                 }
                 Some(_) => {}
                 None if unsent.len() == 0 => break,
-                // No answer has come in time. Stalled members would keep the window full for ever, so enlarge it to ping the
-                // remaining locks.
+                // No answer has come in time. Pings to stalled members stay open, so the remaining locks would never be pinged.
+                // Raise the limit on open pings.
                 None => window *= 2,
             }
         }

@@ -65,7 +65,8 @@ fn look_up(observer: &mut Observer, plain: &Names, catalog: &mut Catalog) -> Res
     let inner = (0..MAX_PERMITS).map(Role::Slot).chain(Shape::all_with_size().map(Role::Size));
     let locks =
         Vec::from_iter(inner.chain([Role::Plain]).filter_map(|role| role.under(plain).ok()));
-    // At a URL for one node of a cluster, the keys of a lock are in different slots. So each has its own command.
+    // Send one `EXISTS` for each key. With a URL for a single node of a cluster, a lock's keys are in different hash slots, and
+    // the node would refuse them in one command.
     let keys = locks.iter().flat_map(|names| {
         let [writer, readers] =
             [Mode::Exclusive, Mode::Shared].map(|mode| names.reservation_key(mode));

@@ -20,13 +20,14 @@ use crate::protocol::{Mode, Names};
 use crate::redis::resp::rule;
 
 impl Client {
-    /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason `Evicted`, and has
-    /// its grace before the next grant. Its other locks stay. `Ok` means that no hold from before the call is left,
-    /// and no period of [`hold_at_least`](crate::LockOptions::hold_at_least). The name for all holders of a semaphore
-    /// also ends the periods of its slots.
+    /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason `Evicted`, and has its grace
+    /// before the next grant. Its other locks stay. `Ok` means that no hold from before the call is left, and no period of
+    /// [`hold_at_least`](crate::LockOptions::hold_at_least). To evict all holders of a semaphore and end the periods of its
+    /// slots, pass its name with the number of permits, such as `gpu-permits-4`.
     ///
-    /// Then it ends a [stored pause](crate::Pause::is_stored), although the holder for which that was stored may still run. For a
-    /// semaphore without holders, its own name ends all of them. The ordinary pause of a new master stays.
+    /// The call then ends a [stored pause](crate::Pause::is_stored), although the holder that the pause protects may still run.
+    /// If `name` is a semaphore without holders, it ends the stored pauses of all its inner locks. The ordinary pause of a new
+    /// master stays.
     ///
     /// The call takes longer than `timeout` in two cases. Members that do not answer are [reaped](Self::reap_silent).
     /// A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
@@ -82,9 +83,9 @@ impl Client {
                 let inner = inner_locks(&whole, Some(shape)).into_iter().map(|(_, names)| names);
                 let plain = shape.holds_plain_with(0).then(|| whole.clone());
                 plan.pauses = observer.pauses_of(inner.chain(plain).collect())?;
-                // During a pause the size lock may have only waiters for a permit as readers, and they must not be evicted. So
-                // evict then only if a slot may be held, or if there is a writer, which shows that this is an ordinary lock
-                // with such a name.
+                // The name is that of the lock which all holders of a semaphore hold as readers. During a pause its readers may
+                // all still wait for a permit, and waiters must not be evicted. So during a pause, evict only if a slot may be
+                // held, or if the lock has a writer: then it is an ordinary lock that only has such a name.
                 let is_writer = |one: &Member| one.holder.mode == Some(Mode::Exclusive);
                 plan.may_be_held = plan.pauses.longest().is_none()
                     || observer.glance(&whole, shape)?.may_hold_slot
@@ -127,8 +128,9 @@ struct Plan {
 /// period there would stay.
 struct Companion {
     names: Names,
-    /// Whether to end its period whoever has begun it, and not only that of an evicted holder. This is for the slots when a
-    /// size lock is evicted: its readers share one period, so it does not name all former holders.
+    /// Whether to end this lock's period even if it does not belong to a known evicted holder. This is set for the slots when
+    /// all holders of a semaphore are evicted, through the lock that they hold as readers. Readers share one period, so that
+    /// lock does not show all former holders.
     is_for_all: bool,
 }
 
@@ -162,8 +164,8 @@ impl Observer<'_> {
         let mut outcome = Eviction::begin(self, names, timeout).run(|_| true);
         let named = match &outcome {
             Ok(evicted) => evicted.holders.clone(),
-            // The eviction is incomplete, but has ended the periods of the named lock. End those of its companions now: a later
-            // call could not tell any more that they belong to the same holders.
+            // The eviction is incomplete, but has ended the periods of the named lock. End the same holders' periods at their
+            // other locks too. A later call could not find these holders, because their periods at the named lock are gone.
             Err(error) if error.status() == Status::Unclear => before[0].period_holders().collect(),
             Err(_) => return outcome,
         };
@@ -180,8 +182,8 @@ impl Observer<'_> {
                 now.period_holders()
                     .any(|one| (&one.id, one.since_ms) == (&holder.id, holder.since_ms))
             };
-            // Evict at this lock too. Removing the entry is not enough, because a released lock also stays subscribed until its
-            // period ends.
+            // Run a whole eviction at this other lock. Removing its period from the server is not enough, because the former
+            // holder stays subscribed to the lock channel until the period ends.
             self.allow(timeout);
             let Evicted { holders, reaped, .. } =
                 match Eviction::begin(self, &companion.names, timeout).run(lasts) {

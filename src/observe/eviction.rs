@@ -47,8 +47,8 @@ pub(super) struct Eviction<'a, 'b> {
     names: &'a Names,
     timeout: Duration,
     begun: Instant,
-    /// The number of the first ping. It stays open, because every member that answers it as a holder is evicted, however late
-    /// its pong comes.
+    /// The number of the first ping. Its pongs are accepted until the eviction ends, because every member that answers it as a
+    /// holder has to be evicted, however late it answers.
     first: u32,
     /// The connections of the holders that were asked, by their ids.
     asked: BTreeSet<u128>,
@@ -72,8 +72,9 @@ impl Pending {
         self.witnessed_at.is_some()
     }
 
-    /// Whether to ask the holder for a witness, or for another one. If no receipt follows a kill, the holder may have closed
-    /// the witness itself just then. A shared connection is not asked twice, because the request could end a later hold on it.
+    /// Whether to ask the holder to open a witness. It is asked again if it does not confirm the eviction after `CLIENT KILL`,
+    /// because it may have closed the witness itself at that moment. A holder on a shared connection is not asked again,
+    /// because the request could end a later hold on that connection.
     fn owes_a_witness(&self, now: Instant) -> bool {
         self.witnessed_at.is_none_or(|at| at + ASK_EVERY <= now && !self.is_shared)
     }
@@ -131,13 +132,13 @@ impl<'a, 'b> Eviction<'a, 'b> {
             commands.end_period(self.names, mode);
             self.observer.server.send(commands);
             self.answer(rule::END_PERIOD).map_err(|error| {
-                // A refusal inside a script names no rule.
+                // Add the missing ACL rule, because the server's error for a command inside a script does not say which it is.
                 let text =
                     format!("a period remains: {error} (removing it needs {})", rule::END_PERIOD);
                 Error::new(error.status(), text)
             })?;
-            // Update the entries of the first ping. The period is gone, and if the key is gone too, so are the expired
-            // reservations that it kept.
+            // Remove the period from the entries that the first ping has listed. If the server's key has vanished with the
+            // period, remove its expired reservations too, or their holders would still count as away.
             let key = self.names.reservation_key(mode).to_string();
             let is_left = self.ask(&["EXISTS", &key], "+exists")? != Reply::Number(0);
             self.observer.pings.retain_entries(self.first, |entry| {
@@ -186,8 +187,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.evicted.holders.iter().any(|one| one.id == holder.id)
     }
 
-    /// Pings until all members answer, and returns that ping. Members answer in order, so by then the first ping has
-    /// all answers that it will get.
+    /// Pings until all members answer, and returns the number of that ping; `None` if the time runs out. Members answer pings
+    /// in order, so after that no late answer to the eviction's first ping can come.
     fn hear_everybody(&mut self) -> Result<Option<u32>> {
         self.extend(Duration::ZERO);
         let mut patience = ANSWER_WITHIN.min(self.timeout / 4);
@@ -227,7 +228,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(())
     }
 
-    /// Subscribes to the receipts of the holders that were not asked yet. Returns whether there are any.
+    /// Subscribes to the channels on which holders confirm their eviction, for the holders that were not asked to leave yet.
+    /// Returns whether there are any.
     fn note_holders(&mut self) -> Result<bool> {
         let before = self.observer.pings.answers(self.first);
         for answer in before.holders() {
@@ -321,9 +323,10 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(list)
     }
 
-    /// Stops waiting for the holders that have left. One whose reservation stays may only be away.
+    /// Stops waiting for the holders that have left the lock channel. A holder that still has a reservation is not counted as
+    /// having left, because it may return.
     fn forget_leavers(&mut self) -> Result<()> {
-        // Check the holders' presence channels, because a hold that ends while its witness is open sends no receipt.
+        // Check the holders' presence channels. A holder whose hold ends while its witness is open never confirms the eviction.
         let ids: Vec<_> = self.pending.keys().copied().collect();
         let presence: Vec<_> = ids.iter().map(|id| self.names.token_channel(*id)).collect();
         if presence.is_empty() {
@@ -348,8 +351,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.pending.retain(|id, one| {
             let stays = !gone.contains(&id)
                 || reserved.iter().any(|other| one.is_reserved && one.holder.may_be(other));
-            // A holder that has left after its witness was killed counts as evicted. Without a grace, it leaves before its
-            // receipt arrives.
+            // A holder that has left after its witness was killed counts as evicted. If it has no grace, it is gone before its
+            // confirmation arrives.
             if !stays && one.is_witnessed() {
                 self.evicted.holders.push(one.holder.clone());
             }
@@ -358,10 +361,10 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(())
     }
 
-    /// Ends the connections of holders that open no witness, as after a change of their password. That alone would free the
-    /// lock while they still work. So this client subscribes to the lock channel and answers no ping, which prevents every
-    /// grant, until they have had their time to stop. A shared connection is spared, because its other locks would get no such
-    /// time.
+    /// Disconnects the holders that open no witness, for example because their password has changed. That alone would free the
+    /// lock while they still work. So this client stays on the lock channel as a silent member, which prevents every grant, for
+    /// their session timeout plus grace. A shared connection is spared, because nothing would protect its other locks in this
+    /// way.
     fn disconnect(&mut self, list: &str) -> Result<()> {
         let ends = |Line { client, name, .. }| {
             let HolderId(id) = self.names.member_of(name)?;

@@ -10,7 +10,8 @@ use crate::protocol::{Mode, Names};
 /// What a search has found.
 pub(super) struct Found {
     pub(super) shape: Shape,
-    /// The shapes whose size lock is in use. There are several if the holders disagree about the number of permits.
+    /// The shapes that clients announce by holding a [size lock](Role::Size), whose name has the number of permits. There are
+    /// several if the holders disagree about that number.
     pub(super) sizes: Vec<Shape>,
     pub(super) pause_keys: PauseKeys,
 }
@@ -42,7 +43,8 @@ impl InUse {
     }
 }
 
-/// The size locks and slots of one shape, or with `None` of all shapes. Empty if no semaphore can have the name.
+/// The inner locks that a name has with this shape, or with `None` in any shape: the slots, and the
+/// [locks that announce their number](Role::Size). Empty if no semaphore can have the name.
 pub(super) fn inner_locks(plain: &Names, shape: Option<Shape>) -> Vec<(Role, Names)> {
     let sizes: Vec<_> = match shape {
         Some(shape) => shape.size().into_iter().collect(),
@@ -61,8 +63,9 @@ impl Observer<'_> {
         self.ask_pause_keys(plain, &inner);
         let subscribed = self.subscribed(&inner)?;
         let pause_keys = self.pause_keys(plain, inner.clone())?;
-        // Subscribers of a slot alone do not prove a semaphore, because an ordinary lock can have such a name. Slots count only
-        // for a single place, which has no size lock, or during a pause, when the size lock may have no reader.
+        // Subscribers of a slot do not prove a semaphore, because an ordinary lock can be named like a slot. The proof is the
+        // size lock, which all holders of a semaphore hold as readers. Slots count without it in two cases: a job that is
+        // limited to one run has no size lock, and during a pause that lock may have no reader.
         let is_single_place = subscribed.shape() == Shape::Places(1) && !pause_keys.has_sizes();
         let counts = |role: &Role| match role {
             Role::Plain => is_single_place,
@@ -88,8 +91,8 @@ impl Observer<'_> {
         Ok(InUse(roles.filter_map(|(role, is_followed)| is_followed.then_some(role)).collect()))
     }
 
-    /// Returns the inner locks that have entries, among those that a shape with `seen` slots does not include. Holders that are
-    /// away subscribe to nothing, and their semaphore may have more permits than that of the connected ones.
+    /// Returns the inner locks that have a reservation or a period, and lie beyond the `seen` slots that subscribers have
+    /// shown. Holders that are away subscribe to nothing, and they may use more permits than the connected holders do.
     fn with_entries(
         &mut self,
         plain: &Names,
@@ -116,8 +119,8 @@ impl Observer<'_> {
         match (self.existing()?, self.has_holder()?) {
             (Some(0), _) | (_, None) => return Ok(Vec::new()),
             (Some(_), _) => {}
-            // A user who may not run `EXISTS` needs one `HGETALL` for each key, whatever the name. To send fewer, leave out the
-            // size locks: the slots show the holders.
+            // The user may not run `EXISTS`, so each possible key needs its own `HGETALL`, even for an ordinary lock. To send
+            // fewer, ask only for the slots, which are enough to find the holders.
             (None, _) => keys.retain(|(role, _)| matches!(role, Role::Slot(_))),
         }
         keys.push(key(Role::Plain, plain));

@@ -102,7 +102,7 @@ impl Client {
         self.observe(&plain, timeout, |observer| observer.view(&plain, shape))
     }
 
-    /// Returns who holds the first so many [places](Self::places) with this name, in the order of their slots. It costs the
+    /// Returns who holds the first `places` [places](Self::places) with this name, in the order of their slots. It costs the
     /// server much less than [`permits`](Self::permits). Changes nothing.
     ///
     /// # Errors
@@ -135,8 +135,8 @@ impl Client {
         Ok(holders.take(places as usize).map(in_slot).collect())
     }
 
-    /// Returns the pause of a lock or a semaphore. `None` if no acquire has met one, or if the user may not ask. Pings
-    /// nobody, and changes nothing.
+    /// Returns the pause of a lock or a semaphore. The server records a pause only once it has delayed an acquire. Until then,
+    /// or if the user may not ask, the result is `None`. Pings nobody, and changes nothing.
     ///
     /// # Errors
     /// The name is invalid, or the server cannot be used.
@@ -216,7 +216,8 @@ impl Observer<'_> {
                 };
             let is_over = self.time_left().is_zero();
             for (at, answers) in open.iter().zip(latest) {
-                // If the deadline has cut this ping short, it may have fewer answers than the previous one. Then keep those.
+                // If the deadline has cut this ping short, it may have fewer answers than the previous ping. Then keep the
+                // previous answers.
                 if is_first || !is_over || answers.silent() <= all[*at].silent() {
                     all[*at] = answers;
                 }
@@ -232,7 +233,8 @@ impl Observer<'_> {
     }
 }
 
-/// The locks to ping for a snapshot. Only the plain lock's line is asked, because the waiters at the slots are not shown.
+/// The locks to ping: `plain`, which is the lock with the name itself, and then its slots. Only `plain` is asked for the
+/// waiters in its line, because waiters at the slots are not shown.
 pub(super) fn pings_of<'a>(plain: &'a Names, slots: &'a [Names]) -> Vec<(&'a Names, Reach)> {
     [(plain, Reach::Line)]
         .into_iter()

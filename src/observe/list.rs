@@ -96,7 +96,8 @@ struct AskedLock {
     pause: Option<Pause>,
 }
 
-/// The size locks and slots that were found under one name, each with its channel.
+/// The inner locks that were found under one name, each with its channel: the slots, and the locks whose names announce the
+/// number of slots ("size locks").
 #[derive(Default)]
 struct InnerLocks {
     sizes: Vec<(Shape, String)>,
@@ -104,8 +105,9 @@ struct InnerLocks {
 }
 
 impl InnerLocks {
-    /// The shape of the name `plain`. An ordinary lock can have the name of an inner one, so the holders are checked too: a
-    /// size lock has no writer, and a first place has the same holder as the plain lock.
+    /// Finds the shape of the name `plain`. An ordinary lock can be named like an inner lock, so the holders are checked too. A
+    /// lock that announces a semaphore's size never has a writer. Slot 0 of a limited job has the same holder as the lock
+    /// `plain`.
     fn shape(&self, plain: &str, asked: &BTreeMap<String, AskedLock>) -> Shape {
         let holder = |channel: &str| Some(asked.get(channel)?.answers.first_holder()?.1.holder);
         let is_read =
@@ -120,8 +122,8 @@ impl InnerLocks {
         )
     }
 
-    /// Whether a size lock has members although all known slots are free. The holders have then moved to other slots since the
-    /// channels were listed, and all slots have to be asked.
+    /// Whether the semaphore has holders, as their shared size lock shows, although all slots that were listed are free. Then
+    /// other slots were taken since the channels were listed, and all slots have to be asked.
     fn has_moved(&self, asked: &BTreeMap<String, AskedLock>) -> bool {
         let of = |channel| asked.get(channel).map(|lock| &lock.answers);
         self.sizes.iter().filter_map(|(_, size)| of(size)).any(|size| size.channel.asked > 0)
@@ -153,9 +155,9 @@ pub struct Listing {
 }
 
 impl Client {
-    /// Returns the locks in use whose names fit the pattern, in the order of their names. In a cluster it asks all
-    /// masters. The pattern is one of Redis, with `*`, `?`, `[a-z]` and `\`. Locks outside the client's prefix or the
-    /// user's channels are left out. It pings only channels that have the marks of a lock, and changes nothing.
+    /// Returns the locks in use whose names fit the pattern, in the order of their names. In a cluster it asks all masters. The
+    /// pattern is one of Redis, with `*`, `?`, `[a-z]` and `\`. Locks outside the client's prefix or the user's channels are
+    /// left out. It sends nothing to other programs' channels, and changes nothing.
     ///
     /// A semaphore has an entry under its name, beside those of its inner locks. `timeout` limits each wait for a
     /// server, so a long list can take longer.
@@ -302,8 +304,8 @@ impl Client {
             for channel in inner.channels(shape) {
                 pauses.remove(channel);
                 if !whole.is_used() {
-                    // Hide the inner locks of a semaphore that nobody uses. The period of its size lock can outlast those of
-                    // the slots, but takes no permit.
+                    // Hide the inner locks of a semaphore that nobody uses. The lock that its holders share as readers can
+                    // still have a period after all slots are free, but that period blocks no permit.
                     locks.remove(channel);
                 }
             }
@@ -352,8 +354,8 @@ impl Observer<'_> {
         Ok(all.into_iter().map(|(names, lock)| (names.channel().to_owned(), lock)).collect())
     }
 
-    /// Counts the line of each lock, and leaves out those whose channels the user may not use. The questions for their pauses
-    /// share the round trip.
+    /// Counts the waiters in each lock's line, and leaves out the locks whose channels the user may not use. With
+    /// `with_pauses`, also asks for each lock's pause in the same round trip.
     fn count_lines<'a>(
         &mut self,
         locks: &'a [Names],

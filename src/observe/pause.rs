@@ -9,13 +9,13 @@ use crate::protocol::{Mode, Names};
 use crate::redis::resp::{PauseLeft, rule};
 
 /// The time in which a server that has started or become master grants a lock to nobody new, so that holders with
-/// [`reconnect`](crate::LockOptions::reconnect) can return. An observer sees it once an acquire has met it.
+/// [`reconnect`](crate::LockOptions::reconnect) can return. An observer sees a pause only once it has delayed an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pause {
     /// Its latest end, in milliseconds since the Unix epoch by the server's clock.
     pub ends_ms: u64,
-    /// The time until then, when the server answered.
+    /// The time that was left until `ends_ms` when the server answered.
     pub left: Duration,
     /// Whether a member has extended the pause on the server, for a holder with a longer session timeout or grace. Such a pause
     /// also delays acquires without `reconnect`, and [`evict`](crate::Client::evict) ends it.
@@ -39,13 +39,13 @@ impl Pause {
     }
 }
 
-/// The pause of the plain lock, and counts of keys that show whether the inner locks may have one. This takes one round trip; a
-/// semaphore has too many locks to ask each for its pause every time.
+/// The pause of the lock with the name itself, and counts of keys that show whether a semaphore's inner locks may have a pause
+/// too. Counting takes one round trip. A semaphore has too many inner locks to ask each for its pause every time.
 pub(super) struct PauseKeys {
     plain: (Names, PauseLeft),
     inner: Vec<(Role, Names)>,
-    /// How many of the size locks' pause records and writer keys exist. A size lock has no writer, so only a pause makes these
-    /// keys. `None` if the server refuses to count.
+    /// How many pause keys and writers' reservation keys exist at the [size locks](Role::Size). Those locks have only readers,
+    /// so either key shows a pause. `None` if the server refuses to count.
     of_sizes: Option<usize>,
     /// How many slots have a writer key, which contains a holder's entry or a stored pause. `None` if the server refuses to
     /// count.
@@ -57,7 +57,8 @@ impl PauseKeys {
         self.of_sizes > Some(0)
     }
 
-    /// Whether an inner lock may have a pause: there are more keys than the holders of `held` slots explain.
+    /// Whether an inner lock may have a pause. Each of the `held` slots can have one key for its holder's entry, so only keys
+    /// beyond those suggest a pause.
     pub(super) fn may_pause(&self, held: usize) -> bool {
         self.has_sizes() || self.of_slots > Some(held)
     }
@@ -90,7 +91,8 @@ impl Pauses {
         Pause::of_all(self.0.iter().filter_map(|(_, left)| Pause::of(*left)))
     }
 
-    /// The pauses without their stored extensions. An eviction cannot end this part.
+    /// The combined pause without the extensions that clients have stored on the server. `evict` ends only those extensions, so
+    /// this is what remains after it.
     pub(super) fn ordinary(&self) -> Option<Pause> {
         let own = |left: &PauseLeft| Pause::of(PauseLeft { stored: Duration::ZERO, ..*left });
         Pause::of_all(self.0.iter().filter_map(|(_, left)| own(left)))

@@ -45,11 +45,11 @@ pub(super) struct Pings {
     open: BTreeMap<u32, OpenPing>,
     /// For each response channel, the number of its ping.
     numbers: HashMap<Vec<u8>, u32>,
-    /// The ping's number for each list of entries that the server still owes. The replies to a ping end with two such lists, so
-    /// the first number says which ping the next reply belongs to.
+    /// For each list of entries that the server has yet to send, the number of the ping that asked for it. The server replies
+    /// in order, and two such lists end its replies to a ping. So the next reply belongs to the ping at the front.
     owed_lists: VecDeque<u32>,
     sent: u32,
-    /// The token of the latest response channel.
+    /// The number in the name of the latest response channel. Each new response channel gets the next number.
     token: u128,
     counting: Counting,
     outbox: Vec<Commands>,
@@ -60,20 +60,21 @@ struct OpenPing {
     reach: Reach,
     /// The ids of connections whose presence channels are counted before and after the ping, to learn whether they got it.
     watched: Vec<u128>,
-    /// The response channel for the lock channel's members, and then the one for the line. The channel of a pong shows where
-    /// its sender was counted. The pong itself cannot: a waiter that has just moved names its new place.
+    /// The channels for the pongs: one for the members of the lock channel, and then one for the waiters in the line. The
+    /// channel on which a pong arrives shows in which group the server has counted its sender. The pong's text is no guide,
+    /// because the sender may have moved to the other group since the ping.
     responses: Vec<String>,
     /// Who has answered, and whether from the line. If a repeated pong counted twice, it would hide a silent member.
     heard: BTreeSet<(MemberId, bool)>,
     /// Whether the number of members is known. Otherwise the ping is repeated.
     is_counted: bool,
-    /// How many more receivers than members the previous try of this ping had.
+    /// By how much the count of `PUBLISH` exceeded that of `PUBSUB NUMSUB` when this ping was last sent.
     surplus: u64,
     answers: Answers,
 }
 
 impl Pings {
-    /// `token` is a unique id, from which the response channels are counted up.
+    /// `token` has to be unique. The response channels are named after the numbers that follow it.
     pub(super) fn new(token: u128) -> Self {
         let (open, numbers, owed_lists, outbox) = Default::default();
         Self { open, numbers, owed_lists, sent: 0, token, counting: Counting::Beside, outbox }
@@ -181,8 +182,9 @@ impl Pings {
             }
             Answer::Pinged(_, Count::Beside { receivers, members }) => {
                 let surplus = receivers.saturating_sub(members);
-                // Without the script, take extra receivers for pattern subscribers if two tries have equally many. Members that
-                // were just leaving would be gone at the second try.
+                // `PUBLISH` may have counted more receivers than there are members. They are pattern subscribers, or members
+                // that were just leaving. If the server refuses the script that counts exactly, compare two attempts: leaving
+                // members are gone at the second, so an unchanged surplus is taken for pattern subscribers.
                 let is_lasting =
                     self.counting == Counting::WithoutScript && surplus == ping.surplus;
                 ping.surplus = surplus;

@@ -14,7 +14,7 @@ use crate::protocol::shape::{Shape, slots_under};
 use crate::protocol::{Names, Suspect};
 use crate::redis::resp::{Answer, rule};
 
-/// The longest announced silence for which a reap waits.
+/// A reap waits out a silent member's session timeout plus grace only if they are at most this long. Otherwise it fails.
 pub(super) const LONGEST_REAP: Duration = Duration::from_secs(60);
 
 /// The result of [`reap_silent`](crate::Client::reap_silent).
@@ -51,7 +51,7 @@ struct SuspectProbe {
 }
 
 impl Observer<'_> {
-    /// Reaps at all locks under a name.
+    /// Reaps the silent members of the lock with this name, and those of its slots if it has any.
     pub(crate) fn reap(&mut self, plain: &Names) -> Result<Reaped> {
         // List one client, so that a user without `CLIENT LIST` gets an error now, and not only once a member is silent.
         let mut commands = self.server.commands(plain)?;
@@ -88,8 +88,8 @@ impl Observer<'_> {
                 *answers = self.close(probe.ping);
             }
         }
-        // Count each client once. Waiters answer at several locks, so take only the holders from the slots. Skip the first
-        // place, whose holder also answers at the plain lock.
+        // Count each live client once. A semaphore's waiters answer at several locks, so count only holders at the slots. For a
+        // limited job, skip slot 0: its holder also holds the lock with the name itself, and is counted there.
         let slots = (0..).zip(&all[1..]).filter(|(slot, _)| !shape.holds_plain_with(*slot));
         let permits = slots.map(|(_, answers)| answers).flat_map(Answers::holders).count();
         Ok(Reaped { alive: all[0].pongs.len() + permits, killed })
@@ -111,7 +111,8 @@ impl Observer<'_> {
         Ok(locks.iter().zip(members).map(begin).collect())
     }
 
-    /// Keeps the suspects that stay silent for most of the timeout, and for the time that they announce.
+    /// Waits for answers, and leaves in `probes` only the connections to reap. Those have been silent for four fifths of
+    /// `timeout`, and for the session timeout plus grace that they announce.
     fn await_verdict(
         &mut self,
         locks: &[&Names],
@@ -140,7 +141,8 @@ impl Observer<'_> {
         Ok(())
     }
 
-    /// Listens until this time, and removes the suspects that have answered or left. The server has `timeout` after that.
+    /// Listens for pongs until `until`, and removes the suspects that have answered or left. The server's own replies may take
+    /// `timeout` longer.
     fn clear_suspects(
         &mut self,
         locks: &[&Names],

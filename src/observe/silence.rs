@@ -162,8 +162,8 @@ impl Observer<'_> {
 
     fn silence(&mut self, locks: &[&Names]) -> Result<Silence> {
         let (first, silent) = self.find_silent(locks, 0.3)?;
-        // One round is enough if every silent client has a member's name, and the list has no more silent members than answers
-        // were missing. More would mean that a member has joined since the ping.
+        // One ping is enough if every silent client is named like a member, and the list of connections shows no more silent
+        // members than pongs were missing. If it shows more, one of them has joined after the ping, and only seems silent.
         let is_explained = first.unknown.count == 0 && first.members.len() as u64 <= silent;
         if is_explained || first.unknown.refusal.is_some() {
             return Ok(first);

@@ -10,8 +10,8 @@ use crate::protocol::{State, wire};
 pub(super) struct Snapshot {
     /// The holders in the order of their slots, those of the plain lock, and then the waiters in their order.
     pub(super) members: Vec<Member>,
-    /// How many clients are silent and not known from an entry. Silent clients at a slot with a known holder do not count: they
-    /// are waiters, and would be counted at several locks.
+    /// How many clients are silent and have no entry that identifies them. Silent clients at a slot with a known holder do not
+    /// count: they are waiters, which wait at several locks and would be counted more than once.
     pub(super) silent: u64,
     /// Whether a slot has a holder or a period, or a silent client that may hold it.
     pub(super) may_hold_slot: bool,
@@ -45,8 +45,8 @@ impl Snapshot {
             Shape::Lock | Shape::Semaphore(_) => {}
             Shape::Places(1) if of_plain.iter().any(Member::holds) => members.clear(),
             Shape::Places(_) => {
-                // With places, the holder of the plain lock has slot 0. Show it once: from that slot if it has answered there,
-                // and else from here.
+                // In a job with limited concurrency, the holder of slot 0 also holds the lock with the name itself. Show it
+                // once, at slot 0. If that slot shows no holder, use the answer from the other lock.
                 let holders: Vec<_> = of_plain.extract_if(.., |one| one.holds()).collect();
                 if let Some(first) = holders.into_iter().next()
                     && members.first().is_none_or(|member| member.slot != Some(0))
@@ -56,7 +56,8 @@ impl Snapshot {
             }
         }
         members.extend(of_plain);
-        // The holder of the first place also holds the plain lock. If it is silent at both, count it once.
+        // In a job with limited concurrency, the holder of slot 0 also holds the lock with the name itself. If it is silent at
+        // both, count it once.
         let is_twice = |slot: u32| shape.holds_plain_with(slot) && plain.hides_holder();
         let hidden: Vec<_> =
             hidden.iter().map(|(slot, _)| *slot).filter(|slot| !is_twice(*slot)).collect();
@@ -71,8 +72,9 @@ impl Snapshot {
     }
 }
 
-/// Whether the holder of the plain lock is really the first waiter of a semaphore, in version 0.4.0 or older. Its pong does not
-/// say so, but its shared connection is also at the slots. Those versions are recognized by a pong without the field `client`.
+/// Whether `holder` holds only a semaphore's gate, and still waits for a permit. Clients of version 0.4.0 or older do not say
+/// so in their pong. Such a waiter is recognized by two signs: its pong lacks the field `client`, and its shared connection
+/// also answers at a slot.
 fn is_unmarked_waiter(holder: &Statement, slots: &[(u32, &Answers)]) -> bool {
     let connection = holder.pong.record.shared_id;
     let mut at_slots = slots.iter().flat_map(|(_, answers)| &answers.pongs);

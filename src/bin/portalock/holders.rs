@@ -34,8 +34,8 @@ impl Check<'_> {
         self.known.total.is_some() || self.known.in_use() > 0
     }
 
-    /// The error of this check, if it has to end the subcommand. Silent members never end it, and with `--watch` neither does
-    /// an error that may pass.
+    /// The error of this check, if it has to end the subcommand. Silent members never end the subcommand. With `--watch`, a
+    /// temporary error does not end it either.
     fn failure(&self, arguments: &Holders) -> Option<&Error> {
         let may_pass = |error: &Error| {
             error.status() == Status::Unclear || (arguments.watch && error.is_retryable())

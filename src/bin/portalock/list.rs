@@ -38,8 +38,8 @@ pub fn list(client: &Client, arguments: &List) -> Outcome {
     Ok(exit::OK)
 }
 
-/// The rows of the table, including locks that have a pause but no member. JSON leaves those out, because programs take each of
-/// its objects for a lock in use.
+/// The rows of the table, including locks that have a pause but no member. The JSON output leaves those locks out, because
+/// programs assume that every lock in it is in use.
 fn rows(locks: &[LockInUse], mut pauses: BTreeMap<String, Pause>, now_ms: u64) -> Vec<[String; 5]> {
     let paused = |pause| format!("paused until {}", pause::end_of(pause));
     let in_use = wholes(locks).map(|lock| row(lock, pauses.remove(&lock.name).map(paused), now_ms));

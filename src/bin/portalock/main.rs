@@ -60,7 +60,8 @@ fn perform(arguments: &Arguments) -> Outcome {
         Command::Run(run) => {
             let start_guard =
                 || run::Guard::start(run, &url, &|| server::second_client(&url, arguments));
-            // Fork the guard first, while this process has only one thread. The client and the first message each start more.
+            // Fork the guard, the process that will start the command, first, while portalock has only one thread. Making the
+            // client, and the first message to standard error, each start more threads.
             let guard = start_guard()?;
             run::run(&*client()?, guard, start_guard, run)
         }

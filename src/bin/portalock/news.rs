@@ -32,7 +32,7 @@ pub enum News {
     Trouble(Error),
     /// A problem that the acquire has reported, and the result of the `PING` that was then sent to the server.
     Ping(Error, Result<(), Error>),
-    /// The acquire has met the pause of a new master.
+    /// The acquire has to wait for the pause of a new master.
     Paused,
     /// The members and the period that keep this run waiting, as an observer has found them.
     Members(Result<Box<Obstacles>, Error>),
@@ -138,7 +138,8 @@ impl Inbox {
         }
     }
 
-    /// Drops all queued events but signals. Otherwise the next campaign would take the events of the closed lock for its own.
+    /// Drops all queued events but signals. Otherwise, with `--campaign`, the next acquire would take an event of the closed
+    /// lock, such as its loss, for its own.
     pub fn forget_lock(&mut self) {
         self.collect();
         self.arrived.retain(|news| matches!(news, News::Signal(_)));

@@ -28,8 +28,8 @@ impl Drop for CloseOnDrop<'_> {
 pub struct Obstacles {
     /// The members of all locks.
     pub members: Vec<Member>,
-    /// The period that decides how long the run waits. A semaphore needs one free permit, so this is the first to end.
-    /// Otherwise it is the last.
+    /// The period that decides how long the run waits. For a semaphore this is the period that ends first, because one free
+    /// permit is enough. Otherwise it is the period that ends last.
     pub period: Option<Blocking>,
 }
 
@@ -76,7 +76,8 @@ impl Wanted {
         Ok(pauses.into_iter().max_by_key(|(_, pause)| pause.ends_ms))
     }
 
-    /// Returns the first lock whose members do not all answer within `patience`. No question begins after that time.
+    /// Returns the first lock whose members do not all answer within `patience`. Once that time is over, the remaining locks
+    /// are not checked.
     pub fn silence(&self, client: &Client, patience: Duration) -> Option<(&str, Error)> {
         let _close = CloseOnDrop(client);
         let until = Instant::now() + patience;

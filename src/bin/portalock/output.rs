@@ -13,8 +13,8 @@ use crate::{exit, secret, voice};
 /// Clears the screen, and goes to its first line. The scrollback of the terminal stays.
 pub const CLEAR: &str = "\x1b[H\x1b[2J";
 
-/// Writes lines of text or of JSON to standard output. Only [`CLEAR`] at their beginning can control the terminal. Returns
-/// `false` if the reader has closed the pipe, which is no error.
+/// Writes lines of text or of JSON to standard output. Control characters are escaped, except for newlines and a [`CLEAR`] at
+/// the start. Returns `false` if the reader has closed the pipe, which is no error.
 ///
 /// # Errors
 /// Standard output cannot be written to, for example because the disk is full.
@@ -58,7 +58,7 @@ pub fn scope_line(client: &Client) -> String {
     if io::stdout().is_terminal() { plain(&client.scope()) + "\n" } else { String::new() }
 }
 
-/// The number of columns for help, if a terminal or the environment tells it. Asks the same places as clap.
+/// The terminal's width for `--help`, from a standard stream or else from `COLUMNS`. clap finds its width in the same way.
 pub fn columns() -> Option<usize> {
     let own = columns_of(io::stdout()).or_else(|| columns_of(io::stderr()));
     let variable = || std::env::var("COLUMNS").ok()?.parse().ok();

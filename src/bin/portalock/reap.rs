@@ -11,7 +11,8 @@ use crate::output::{print, say};
 pub fn reap(client: &Client, arguments: &Reap) -> Outcome {
     let reaped = client.reap_silent(&arguments.name, arguments.timeout)?;
     print(&format!("{} ended, {} alive\n", reaped.killed, reaped.alive))?;
-    // A connection without the name of a member may serve another purpose. It is reported, and not ended.
+    // A subscriber whose connection is not named like a member may belong to another program. So report it, and do not
+    // disconnect it.
     let unknown_subscribers = client.silence(&arguments.name, None, arguments.timeout)?.unknown;
     if unknown_subscribers.count == 0 {
         return Ok(exit::OK);

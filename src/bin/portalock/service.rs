@@ -9,9 +9,9 @@ use crate::signals::Notice;
 
 /// The address of the service manager.
 pub const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
-/// The process that systemd has started.
+/// The variable in which systemd gives the id of the process that it has started.
 pub const MAIN_VARIABLE: &str = "SYSTEMD_EXEC_PID";
-/// A SIGCONT at most this long after a SIGHUP shows that the two are a request to stop.
+/// If SIGCONT follows SIGHUP within this time, the SIGHUP was a request to stop, and not to reload.
 const TOGETHER: Duration = Duration::from_secs(1);
 
 static IS_READY: AtomicBool = AtomicBool::new(false);
@@ -30,7 +30,7 @@ pub fn asked_for_watchdog() -> bool {
     ASKED_FOR_WATCHDOG.load(Ordering::Relaxed)
 }
 
-/// Whether a job has told the manager that the start is over.
+/// Whether a job has sent `READY=1`, which tells the service manager that the service has started.
 pub fn is_ready() -> bool {
     IS_READY.load(Ordering::Relaxed)
 }
@@ -56,15 +56,17 @@ impl EndRequests {
         Self { is_service: has_manager && std::fs::File::open("/dev/tty").is_err(), reload: None }
     }
 
-    /// Returns the signal that asks the run to end, if `notice` is one, or if it shows that the previous SIGHUP was one.
+    /// Returns the signal that asks the run to end, if there is one. That is `notice` itself, or an earlier SIGHUP if `notice`
+    /// is a SIGCONT which shows that the SIGHUP was no reload.
     pub fn hear(&mut self, notice: Notice) -> Option<Notice> {
         match notice.signal {
             Signal::HUP if self.is_service => {
                 self.reload = Some((notice, Instant::now()));
                 None
             }
-            // A stop with `KillSignal=SIGHUP` is followed by SIGCONT, and so is `timeout -s HUP`. A reload of
-            // `Type=notify-reload` may look the same, but comes only after `READY=1`.
+            // systemd with `KillSignal=SIGHUP`, and `timeout -s HUP`, both send SIGCONT after the SIGHUP that is to end the
+            // run. A reload with `Type=notify-reload` may send these two signals too, but only after the job has sent
+            // `READY=1`.
             Signal::CONT if !is_ready() => {
                 self.reload.take().filter(|(_, at)| at.elapsed() < TOGETHER).map(|(hup, _)| hup)
             }

@@ -58,11 +58,12 @@ impl Notice {
     }
 }
 
-/// Guesses whether a signal comes from the terminal of this session, on systems that do not say so. macOS names the terminal
-/// emulator as the sender, which is outside the session. The guard is outside too, but is a child of this process.
+/// Guesses whether a signal comes from a key such as Ctrl-C, on systems that do not say so. macOS names the terminal emulator
+/// as the sender, so a sender outside this session counts as the terminal. The guard process is outside too, and is told apart
+/// by being a child of this process.
 ///
-/// Asking whether this process is in the foreground would not help: if the same key has ended the parent, the shell has taken
-/// the terminal back by now.
+/// Checking whether this process is in the foreground would not work. The key may also have ended portalock's parent, and then
+/// the shell has already taken the terminal back.
 fn seems_typed(signal: Signal, origin: Option<Pid>, session: i32) -> bool {
     let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     let is_child = |pid| waitid(WaitId::Pid(pid), peek).is_ok();

@@ -68,8 +68,8 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     }
 }
 
-/// Asks for the members. To save work, it asks only the locks of the `shape` that the last check has found. If those are free,
-/// it tries all shapes, because the name may by now be used in another way.
+/// Asks for the members. To save work, asks only the locks of the `shape` that the previous check has found. If those are free,
+/// searches for the shape again: the name may have changed from a lock to a semaphore, for example.
 fn check(
     client: &Client,
     name: &str,
@@ -84,7 +84,7 @@ fn check(
     view.complete()
 }
 
-/// How long members have to answer. A single check gives them the full time, because its answer has to be right.
+/// How long members have to answer. With `-n` there is only one check, so they get the full time although the limit is zero.
 fn answer_limit(limit: Option<Duration>, left: Option<Duration>) -> Duration {
     match (limit, left) {
         (None | Some(Duration::ZERO), _) | (_, None) => PATIENCE,

@@ -16,7 +16,8 @@ use crate::protocol::Names;
 use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn;
 
-/// How long members may be silent before the watch reports `Unclear`, at its start or if the leader announces no time.
+/// How long members may be silent before the watch reports `Unclear`. This applies when the watch starts, and to a leader that
+/// does not announce its session timeout and grace.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a new leader has for its first answer.
 const HAND_OVER: Duration = Duration::from_millis(500);
@@ -249,8 +250,8 @@ impl WatchThread {
 }
 
 impl Belief {
-    /// Notes that a connection has left the lock channel. If it is the leader's, silence is accepted only for the time of a
-    /// hand-over.
+    /// Notes that a connection has left the lock channel. If it is the leader's, the next leader has at most [`HAND_OVER`] to
+    /// answer before the watch reports `Unclear`.
     fn misses(&mut self, connection: u128) {
         if self.leader.as_ref().is_some_and(|leader| leader.connection == Some(connection)) {
             self.until = self.until.min(Some(Instant::now() + HAND_OVER));

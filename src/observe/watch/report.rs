@@ -28,7 +28,8 @@ pub(super) struct Leader {
     pub(super) member: Member,
     /// Whether the leader has not answered yet, but may only be slow. Such a report is not shown to the program.
     pub(super) may_answer: bool,
-    /// The id in the name of its connection. `None` for a foreign member, which has no presence channel.
+    /// The id in the name of the leader's connection, by which a watcher checks that it is still on the lock channel. `None`
+    /// for a foreign member, which has no presence channel.
     pub(super) connection: Option<u128>,
     /// The id of the leader's reservation. Unlike the holder id, this stays the same when the leader returns.
     reservation: Option<String>,
@@ -103,8 +104,8 @@ impl Leader {
         Self { member, may_answer: fields[MAY_ANSWER] == true, connection, reservation }
     }
 
-    /// Whether both reports are of the same term. An equal id is not enough, because locks on a shared connection pass their id
-    /// on. So the start of the hold, or the reservation, has to be equal too.
+    /// Whether both reports show the same hold of the same leader. An equal holder id is not enough, because a later hold on a
+    /// shared connection can reuse the id. So the start of the hold, or the reservation, has to be equal too.
     pub(super) fn is_same_term(&self, other: &Self) -> bool {
         let (one, two) = (&self.member.holder, &other.member.holder);
         let is_reserved = self.reservation.is_some() || other.reservation.is_some();

@@ -13,7 +13,8 @@ use crate::protocol::{HolderId, Mode, Names};
 use crate::redis::resp::{Answer, Commands, Frame, Reply};
 use crate::redis::server::BlockingConnection;
 
-/// The token in the name of the channel on which watchers report. No ping uses it for a response channel.
+/// The number in the name of the channel on which watchers report. Response channels of pings are named in the same way, but
+/// never get this number.
 const WATCHERS: u128 = u128::MAX;
 /// The time between two pings.
 pub(super) const EVERY: Duration = Duration::from_millis(250);
@@ -21,7 +22,7 @@ pub(super) const EVERY: Duration = Duration::from_millis(250);
 const OPEN_PINGS: usize = 16;
 /// After how many unanswered pings a leader with a reservation counts as away.
 const AWAY_AFTER: usize = 3;
-/// If no report comes for this time, another watcher starts to ping. Each adds a part of [`SPREAD`] that its id decides, so
+/// If no report comes for this time, another watcher starts to ping. Each watcher waits a random part of [`SPREAD`] longer, so
 /// that they do not all start at once.
 const TAKE_OVER: Duration = Duration::from_millis(500);
 const SPREAD: Duration = Duration::from_millis(300);
@@ -64,7 +65,7 @@ pub(super) struct Watcher<'a> {
     asks_at: Instant,
     /// Whether this watcher is the one that pings and reports.
     is_reporter: bool,
-    /// When the oldest ping was sent after which the server has sent nothing.
+    /// Since when the server has been silent although a ping was sent. `None` if it has sent something since the latest ping.
     owed_since: Option<Instant>,
     /// The id of the writer's reservation at the latest ping.
     reservation: Option<HolderId>,
@@ -202,8 +203,8 @@ impl<'a> Watcher<'a> {
         }
     }
 
-    /// Reads a watcher's report, and stops pinging if the sender is to do that. Of two watchers that report, the one with the
-    /// lower id goes on.
+    /// Reads another watcher's report, and leaves the pinging to that watcher. If both are pinging, only the one with the
+    /// higher id stops.
     fn read_report(&mut self, message: &str) -> Option<Report> {
         let (sender, report) = message.split_once(' ')?;
         if HolderId::parse(sender)? < self.id.0 || !self.is_reporter {

@@ -1,4 +1,4 @@
-//! The time by which a job has to be over, because the next one may start.
+//! The time by which a job has to end after a loss, because another client may then get the lock and start its own job.
 
 use std::time::{Duration, Instant};
 
@@ -33,16 +33,17 @@ pub fn announced(grace: Duration) -> Duration {
     grace.max(MIN_MARGIN)
 }
 
-/// Remembers the deadline of a hold, from which the job's grace counts. A lost lock no longer tells its deadline, and the event
-/// of the loss may come late.
+/// Remembers the deadline of a hold, from which the job's grace counts. After a loss the lock no longer returns its deadline.
+/// The time of the loss event is no substitute, because that event may come late.
 pub struct Deadline<'a> {
     lock: &'a Lock,
     pub grace: Duration,
-    /// The deadline at the latest reading. The true one is earlier only if the session timeout has been shortened since.
+    /// The deadline when it was last read from the lock. The real deadline is earlier only if the library has shortened the
+    /// session timeout since then.
     seen: Instant,
     /// The deadline that the shortest possible session timeout would give. `None` if the session timeout cannot be shortened.
     earliest: Option<Instant>,
-    /// When `--hold-at-most` ends the job, if the hold itself lasts longer. The deadline is never later than this.
+    /// When `--hold-at-most` ends the job, if a longer `--hold-at-least` keeps the lock beyond that. It caps the deadline.
     latest: Option<Instant>,
 }
 

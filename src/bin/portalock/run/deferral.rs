@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::news::{News, Outbox};
 
-/// For this long after the library has reported a pause, an observer's answer is ignored. An observer sees the pause only after
-/// the acquire's second request, which can come a second after the first.
+/// For this long after the library has reported a pause, [`shorten`] does nothing. An observer can see the pause only after the
+/// acquire's second request, up to a second later. Until then it would wrongly find that the pause is over.
 const SEEN_AFTER: Duration = Duration::from_secs(3);
 
 static KNOWN_PAUSE: Mutex<KnownPause> =

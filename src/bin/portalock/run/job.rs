@@ -146,7 +146,7 @@ impl<'a> Job<'a> {
                 !has_it || one.ignores(notice.signal)
             }),
         }
-        // A stopped process does not handle a signal before it goes on.
+        // Continue stopped processes, because they cannot handle SIGTERM while they are stopped.
         self.processes.signal_all(Signal::CONT);
     }
 
@@ -154,7 +154,8 @@ impl<'a> Job<'a> {
         notice.is_from_system && self.guard.shares_group
     }
 
-    /// Sends a signal to each process of the job that `is_meant` selects. Its arguments are that process and portalock's own.
+    /// Sends a signal to each process of the job that `is_meant` selects. `is_meant` gets that process, and then portalock's
+    /// own process.
     fn signal_where(&self, signal: Signal, is_meant: impl Fn(&Process, &Process) -> bool) {
         let Some(own) = Process::find(getpid()) else { return };
         let all = self.processes.tree.without_inner_runs();

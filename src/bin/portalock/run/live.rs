@@ -25,13 +25,14 @@ const EVERY: Duration = Duration::from_secs(1);
 /// The shortest time between two probes, per member. Every member answers every probe, so many members are asked less
 /// often. All of them together send at most about twenty answers a second to one terminal.
 const PER_MEMBER: Duration = Duration::from_millis(50);
-/// Without a status line the time between two probes doubles up to this, so that a standby with `-v` costs little.
+/// Without a status line, the time between two probes doubles up to this limit. So a run that waits for days with `-v` costs
+/// the server little.
 const RARELY: Duration = Duration::from_secs(600);
 /// How long members have to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The width of a terminal that does not report one.
 const WIDTH: usize = 80;
-/// The shortest form of a label, in columns.
+/// A label is never shortened to fewer columns than this.
 const MIN_LABEL: usize = 4;
 
 /// Shows the progress of one wait. The status line exists only if standard error is a terminal.
@@ -65,7 +66,8 @@ impl<'a> Live<'a> {
             next: begun + FIRST,
             is_shown: false,
         });
-        // A run that does not wait needs no probes for `--verbose`: `given_up` reports the period after the refusal.
+        // A run that does not wait needs no probes for `--verbose`. If the lock is taken, `waiting::given_up` reports its
+        // period.
         let tells = is_verbose && arguments.limit() != Some(Duration::ZERO);
         let ask = || Prober::start(client.clone(), Wanted::of(arguments), has_line, inbox.outbox());
         let prober = (has_line || tells).then(ask).flatten();
@@ -172,7 +174,7 @@ impl StatusLine<'_> {
     }
 }
 
-/// The members without the former holders of which only a period is left.
+/// Returns the members, but not the former holders that have left and are listed only for their period.
 fn present(members: &[Member]) -> Vec<Holder> {
     let present = members.iter().filter(|one| one.period.is_none_or(|period| !period.is_alone));
     present.map(|one| one.holder.clone()).collect()

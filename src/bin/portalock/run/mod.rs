@@ -67,7 +67,8 @@ pub fn run(
     Ok(code)
 }
 
-/// Runs the command once, or with `--campaign` again after each loss. Each further campaign needs a new guard.
+/// Runs the command once. With `--campaign`, waits for the lock again after each loss, and restarts the command under a new
+/// guard process.
 fn run_terms(
     client: &Client,
     mut guard: Guard,
@@ -82,8 +83,8 @@ fn run_terms(
             End::Lost if !arguments.campaign || inbox.was_asked_to_end() => return Ok(exit::LOST),
             End::Lost => say("the run campaigns again"),
         }
-        // The next campaign gets a new lock object and a new guard, but keeps the client. Its password and TLS files may be
-        // pipes, or be gone by now, so a new client could not read them.
+        // The next attempt gets a new lock object and a new guard, but keeps the client. A new client might be unable to read
+        // the password and TLS files: they may be pipes, or have been deleted.
         lock.close();
         inbox.forget_lock();
         drop(guard);
@@ -101,8 +102,8 @@ enum End {
 }
 
 impl End {
-    /// The end of a run that has held its lock until the release. `is_lost` can still be true, if the job has reached its
-    /// [`JobLimit`].
+    /// The end of a run whose lock was not lost before the release. `is_lost` is still true if the job has reached its
+    /// [`JobLimit`], because `--hold-at-most` counts as a loss.
     fn of_job(code: u8, is_lost: bool, arguments: &Run) -> Self {
         if is_lost && arguments.on_lost != OnLost::Ignore { Self::Lost } else { Self::Status(code) }
     }

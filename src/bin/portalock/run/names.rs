@@ -9,7 +9,7 @@ use crate::output::say;
 
 /// The variable with the name of the lock that the command runs under.
 const NAME_VARIABLE: &str = "PORTALOCK_NAME";
-/// The variable that also has the names of the outer runs, as a JSON array.
+/// The variable with all lock names of this run and of each `portalock run` that encloses it, as a JSON array.
 const NAMES_VARIABLE: &str = "PORTALOCK_NAMES";
 /// Linux starts no program with a variable of more than 128 KiB, with its name, the `=` and a NUL.
 const MAX_LIST_BYTES: usize = (128 << 10) - NAMES_VARIABLE.len() - 2;
@@ -23,7 +23,8 @@ pub fn outer_names() -> Vec<String> {
     names
 }
 
-/// Sets the variables. Inside another run, the single name is that of the inner lock.
+/// Sets `PORTALOCK_NAME` and `PORTALOCK_NAMES` for the command. In nested runs, `PORTALOCK_NAME` names the innermost run's
+/// lock.
 pub fn set(command: &mut Command, arguments: &Run) {
     command.env(NAME_VARIABLE, &arguments.name);
     command.env(NAMES_VARIABLE, Value::from(listed(arguments).0).to_string());

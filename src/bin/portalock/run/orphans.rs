@@ -9,7 +9,8 @@ use rustix::process::{WaitOptions, wait};
 
 static ARE_ADOPTED: AtomicBool = AtomicBool::new(false);
 
-/// Whether [`adopt`] has worked. Only then can a process know that none is left below it.
+/// Whether [`adopt`] has worked. Otherwise orphans get another parent, and this process cannot know that the whole job has
+/// ended.
 pub fn are_adopted() -> bool {
     ARE_ADOPTED.load(Ordering::Relaxed)
 }

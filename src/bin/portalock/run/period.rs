@@ -11,7 +11,7 @@ use super::orphans;
 use crate::news::{Inbox, News};
 use crate::output::{quote, say};
 
-/// How long the server has to answer before portalock looks for signals.
+/// How long one attempt to store the period may take. Between attempts, portalock checks whether a signal has asked it to end.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The time for which the lock stays taken.

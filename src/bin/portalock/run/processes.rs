@@ -57,8 +57,10 @@ impl Processes {
     pub fn kill(&self) {
         // Halt the command first, because the search of /proc takes time.
         self.signal_command(if self.group.is_some() { Signal::KILL } else { Signal::STOP });
-        // First stop all processes, parents first: a running parent would go on to its next step when its child dies. Then kill
-        // them, children first: the system continues a stopped process group when its last parent in the session ends.
+        // First stop all processes, parents first. A running parent, such as a shell script, would go on to its next step when
+        // its child dies.
+        // Then kill them, children first. If a parent died first, its child's process group could become orphaned, and the
+        // system sends SIGCONT to such a group.
         let all = self.tree.all();
         all.iter().for_each(|one| one.signal(Signal::STOP));
         all.iter().rev().for_each(|one| one.signal(Signal::KILL));

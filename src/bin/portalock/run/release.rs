@@ -10,7 +10,8 @@ use crate::arguments::Run;
 use crate::news::{self, Inbox, News};
 use crate::output::{quote, say};
 
-/// How long the server has to confirm a release after a signal, and the removal of a reservation.
+/// How long the server has to confirm a release once a signal has asked the run to end. It is also the time limit for removing
+/// reservations.
 pub const RELEASE: Duration = Duration::from_secs(2);
 
 /// Releases the lock. Returns a message if the lock was lost, or if the server has not confirmed that it was held until now.
@@ -42,8 +43,9 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
 
 /// How long to wait for the release: the rest of the session timeout, and at least [`RELEASE`].
 fn rest_of_session(lock: &Lock, arguments: &Run) -> Duration {
-    // Take the longer of two estimates. `certain_for` includes the extra time that the library adds for a failover. But it ends
-    // at `--hold-at-most`, and a job that has finished within that limit must not fail for a slow release.
+    // Take the longer of two estimates of the remaining session timeout. `certain_for` includes the time that the library adds
+    // for a failover, but `--hold-at-most` cuts it short. `rest` ignores that limit, so that a job that has finished in time
+    // does not fail because of a slow release.
     let session = arguments.session_timeout.unwrap_or(SESSION_TIMEOUT);
     let rest = lock.verified_age().map(|age| session.saturating_sub(age));
     rest.max(lock.certain_for()).unwrap_or_default().max(RELEASE)
@@ -78,7 +80,8 @@ pub fn release_after_loss(client: &Client, lock: &Lock, reservations: &[StoredEn
     let _ = client.remove_entries(reservations, RELEASE);
 }
 
-/// Waits for the release up to `limit`. After [`RELEASE`], a signal that ends the run also ends this wait.
+/// Releases the lock, and waits up to `limit` for the server's confirmation. If a signal asks the run to end, waits only until
+/// [`RELEASE`] has passed since the call, and then returns `None`.
 fn release_unless_signalled(
     lock: &Arc<Lock>,
     inbox: &mut Inbox,

@@ -19,7 +19,7 @@ const GAPS: Backoff = Backoff::from_millis(30_000, 600_000);
 /// Whether the user has been told of a silent member during this wait.
 static TOLD: AtomicBool = AtomicBool::new(false);
 
-/// Lets the user be told again. Call this at the start of each wait.
+/// Forgets that the user was told of a silent member, so that the next one is reported. Call this at the start of each wait.
 pub fn forget() {
     TOLD.store(false, Ordering::Relaxed);
 }

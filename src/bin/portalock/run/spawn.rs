@@ -58,8 +58,8 @@ fn command_of(setup: &Setup, token: Option<u64>, slots: &[u32]) -> Command {
     command
 }
 
-/// How many permits the enclosing `portalock run` holds, if it runs under a semaphore. An older portalock does not set the
-/// variable, and holds one.
+/// How many permits the enclosing `portalock run` holds, if it runs under a semaphore. An older portalock does not set
+/// `PORTALOCK_SLOTS`, and always holds one permit.
 pub fn outer_permits() -> usize {
     std::env::var(SLOTS_VARIABLE).unwrap_or_default().split(',').count()
 }
@@ -78,16 +78,16 @@ pub fn words(arguments: &Run) -> Command {
     command
 }
 
-/// Sets the command's environment. Inside another run, the variables describe the inner lock.
+/// Sets the command's environment. In nested runs, these variables replace those of the enclosing run.
 fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Option<u64>) {
     names::set(command, arguments);
     match token {
         Some(token) => command.env(TOKEN_VARIABLE, token.to_string()),
         None => command.env_remove(TOKEN_VARIABLE),
     };
-    // Pass the URL on, so that a `portalock run` inside the command uses the same server. If the password is removed, the
-    // server refuses that run, which is better than a lock on the default server. If the URL cannot be parsed, the variable is
-    // empty, which the inner run refuses too.
+    // Pass the URL on, so that a `portalock run` inside the command uses the same server. Without `--keep-url` the password is
+    // removed, or the variable is empty if the URL cannot be parsed. The inner run may then fail. That is safer than an unset
+    // variable, with which it would take its lock on the default server.
     let shown = match arguments.keep_url {
         true => Some(url.to_owned()),
         false => secret::without_password(url),
@@ -97,8 +97,9 @@ fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Opt
 
 /// Lets the system end the command if portalock and the guard are killed together.
 ///
-/// The environment of `command` is fixed before its process has an id. If a service manager's variables need that id,
-/// `with_own_pid` has a copy of the command. The new process sets the variables in that copy, and executes it.
+/// A service manager's variables, such as `LISTEN_PID`, may need the id of the new process. That id is known only after the
+/// fork, when the environment of `command` is fixed. So the new process sets them in a copy of the command, which is in
+/// `with_own_pid`, and executes that copy.
 #[cfg(all(target_os = "linux", not(like_macos)))]
 fn prepare_process(
     command: &mut Command,
@@ -118,7 +119,7 @@ fn prepare_process(
         // Ignore an error, because AWS Lambda refuses this call. If only one of portalock and the guard is killed, the other
         // still ends the job.
         let _ = set_parent_process_death_signal(signal);
-        // The parent may have been killed before the call above.
+        // If the parent was killed before the call above, the parent-death signal will never come. So do not start the command.
         if getppid() != Some(parent) {
             return Err(rustix::io::Errno::CHILD.into());
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How often to poll for a change in processes of which no signal or report tells.
+/// How often to check the state of processes when no signal and no report of the guard would announce a change.
 pub const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// The process name of a guard. It does not contain "portalock", so that the guard survives `pkill -KILL portalock`, and ends
 /// the job.
@@ -98,7 +98,7 @@ impl Tree {
         Self { root, left_out: Vec::new() }
     }
 
-    /// From now on, leaves out the present processes and all below them.
+    /// Excludes the processes that are in the tree at this moment, and all their descendants, from later searches.
     pub fn leave_out_present(&mut self) {
         self.left_out = self.all().iter().map(Process::id).collect();
     }
@@ -153,8 +153,8 @@ fn every_process() -> impl Iterator<Item = Process> {
     })
 }
 
-/// Whether /proc belongs to this pid namespace. In that of another one, the ids mean other processes, which must not get
-/// signals.
+/// Whether /proc belongs to this pid namespace. The ids in another namespace's /proc mean other processes here, so signals
+/// would hit the wrong ones.
 fn is_usable() -> bool {
     let own = std::process::id().to_string();
     !cfg!(like_macos)

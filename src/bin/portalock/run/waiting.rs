@@ -97,8 +97,8 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
         return Err(error.into());
     }
     tell_pause(client, arguments);
-    // An acquire behind another waiter does not learn of a stored pause, so ask as an observer. Otherwise a cron job would be
-    // skipped without a message.
+    // An acquire behind another waiter does not learn of a pause that a client has stored on the server. So ask as an observer.
+    // Otherwise a cron job would be skipped during the pause without any message.
     if !arguments.reconnect
         && deferral::left().is_none()
         && let Ok(Some((name, found))) = Wanted::of(arguments).pause(client, LOOK_LIMIT)
@@ -120,7 +120,8 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
 fn tell_pause(client: &Client, arguments: &Run) {
     let Some(left) = deferral::take_new() else { return };
     let names: Vec<_> = arguments.names().map(|name| quote(name)).collect();
-    // A run without `--reconnect` is delayed only by a stored pause, which `portalock evict` can end.
+    // Without `--reconnect`, only a pause that a client has stored on the server delays the run. `portalock evict` can end
+    // that.
     let hint = if arguments.reconnect { client.pause_hint() } else { pause::REMEDY };
     say(&format!("{}: {}{hint}", names.join(" and "), pause::reason(left)));
 }

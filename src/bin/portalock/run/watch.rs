@@ -30,7 +30,8 @@ const TIME_TO_DIE: Duration = Duration::from_secs(2);
 enum Phase {
     /// The command runs. The value is the latest signal that has asked it to end, if any.
     Running(Option<Notice>),
-    /// The command has ended with this status, and the rest of the job has to end too.
+    /// The command has ended with this status, and the rest of the job has to end too. `was_asked` says that a signal has asked
+    /// the run to end since then; a second one kills the rest at once.
     Ending { code: u8, was_asked: bool },
 }
 
@@ -167,9 +168,9 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Stops portalock after the command has stopped, if both are in the group of a terminal. The shell sees a job as
-    /// stopped only when all its processes are. portalock must not stop earlier, because a running command needs its
-    /// lock. Without a terminal only the command stops, and it keeps its lock.
+    /// Stops portalock after the command has stopped, if both share a process group on a terminal. The shell sees a job as
+    /// stopped only when portalock is stopped too. portalock must not stop before the command, because it has to keep the lock
+    /// alive while the command runs. Without a terminal, portalock keeps running, and keeps the lock.
     fn stopped(&self) {
         let guard = self.job.guard;
         // If a SIGKILL is scheduled, portalock must not stop, or it could not send it.
@@ -189,15 +190,15 @@ impl<'a> Watch<'a> {
             return;
         }
         self.deadline.look();
-        // After an eviction, or the loss of a permit or of one lock of a set, the grace begins now and not at the deadline.
-        // Other clients can get the lock when it is over.
+        // After an eviction, or the loss of a permit or of one lock of a set, other clients can get the lock one grace from
+        // now. So count the job's grace from now, and not from the deadline.
         if reason == LossReason::Evicted || !self.arguments.is_plain() {
             self.deadline.has_come();
         }
         let (now, limit) = (Instant::now(), self.deadline.limit());
         let then = match self.arguments.on_lost {
             OnLost::Ignore => "the command goes on without the lock",
-            // The next job may run already, so this one must not go on, not even to clean up.
+            // The grace is over, so another client may already run its job. This job gets no time to clean up.
             OnLost::Kill if limit <= now => "portalock kills the command",
             OnLost::Term | OnLost::Kill => {
                 self.job.end_remaining(None);

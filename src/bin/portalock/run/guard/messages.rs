@@ -44,7 +44,8 @@ pub enum Report {
 /// The process at the other end has ended.
 pub struct Gone;
 
-/// One end of the socket between portalock and its guard. Calls do not block, except for the text of an order that has a list.
+/// One end of the socket between portalock and its guard. Calls do not block, except while they transfer a list of reservations
+/// or slots.
 pub struct Socket {
     stream: UnixStream,
     /// An `Instant` cannot be sent, so times are sent as nanoseconds since this one, which both ends know.

@@ -31,7 +31,8 @@ pub struct Guard {
     pub socket: Socket,
     /// Whether the command is in the process group of portalock. Then signals of the terminal reach it directly.
     pub shares_group: bool,
-    /// The processes of the job if the guard is killed: portalock adopts them.
+    /// The processes below portalock. If the guard is killed, portalock becomes the parent of the job, and finds its processes
+    /// here.
     pub adopted: Tree,
     /// The service manager, such as systemd. The guard sets the variables by which the job reaches it.
     pub manager: Manager,
@@ -50,7 +51,8 @@ impl Guard {
     ) -> Result<Self, Failure> {
         let failed =
             |error| Failure::of_system(&error, exit::NOT_EXECUTABLE, "cannot start a process");
-        // On a terminal the shell controls jobs by their process groups, so the command has to stay in that of portalock.
+        // A shell on a terminal stops and continues a job by its process group. So there the command has to stay in portalock's
+        // group.
         let shares_group = std::fs::File::open("/dev/tty").is_ok();
         let (socket, other) = Socket::pair().map_err(failed)?;
         let (portalock, manager) = (getpid(), Manager::find());
@@ -61,8 +63,9 @@ impl Guard {
             adopted.leave_out_present();
         }
         orphans::adopt();
-        // SAFETY: before the first campaign there is no other thread. Later the child uses none of their mutexes: it has no
-        // log and no messages, and the library and the allocator are prepared for a fork.
+        // SAFETY: at the first fork there is no other thread. With `--campaign` there are threads at later forks, but the child
+        // needs no mutex that they may hold: it writes no log and no messages, and the library and the allocator are prepared
+        // for a fork.
         let forked = unsafe { libc::fork() };
         if forked < 0 {
             return Err(failed(io::Error::last_os_error()));

@@ -17,7 +17,8 @@ use crate::run::spawn::{Setup, spawn};
 use crate::run::tree::{self, LOOK_EVERY, Process, Tree};
 use crate::signals::{Notice, Signals};
 
-/// The pauses between the tries to kill the job. A process of another user outlasts all of them.
+/// The delays between attempts to kill the job. They grow, because a process of another user cannot be killed, and the attempts
+/// then go on until it exits.
 const KILL_EVERY: Backoff = Backoff::from_millis(1, 10_000);
 
 /// Starts the command when portalock says so, and guards it until portalock has ended. If portalock was killed and no process
@@ -53,8 +54,9 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
     };
     let command = spawn(setup, token, &slots)?;
     if setup.shares_group {
-        // Leave the terminal's session. As a parent in another group of that session, the guard would count as a shell that can
-        // continue the job. Ctrl-Z could then stop the job although no shell is there to continue it.
+        // Leave the terminal's session. The system ignores Ctrl-Z for a process group that has no parent in another group of
+        // its session, since no shell could continue it. The guard would be such a parent, so Ctrl-Z could stop the job for
+        // good.
         let _ = setsid();
     }
     let job = Processes::new(command, setup.shares_group, Tree::below(getpid()));

@@ -128,8 +128,8 @@ fn status(doing: &str, arguments: &Run) -> String {
 }
 
 fn message(status: &str) -> String {
-    // Ask for more time only until the service is ready. Later the same message would delay a stop, a reload, or the end of
-    // `RuntimeMaxSec`.
+    // Ask for more time only until the service is ready. After that, `EXTEND_TIMEOUT_USEC` would extend the wrong limits: the
+    // timeout of a stop or a reload, or `RuntimeMaxSec`.
     let more_time = if service::is_ready() { "" } else { MORE_TIME };
     let watchdog =
         if has_watchdog() || service::asked_for_watchdog() { "WATCHDOG=1\n" } else { "" };

@@ -7,7 +7,8 @@ use crate::service::{MAIN_VARIABLE, names_this_process};
 
 /// The process that may take the manager's sockets and stored descriptors, as in sd_listen_fds(3).
 const LISTENER_VARIABLE: &str = "LISTEN_PID";
-/// A second id of the process in `LISTEN_PID`. sd_listen_fds(3) checks it only if it is set, so the job gets none.
+/// Identifies the process of `LISTEN_PID` by its pidfd. It is removed for the job, because it would identify portalock.
+/// sd_listen_fds(3) skips that check if the variable is unset.
 const LISTENER_ID_VARIABLE: &str = "LISTEN_PIDFDID";
 
 /// The names of the variables that contain the process id of portalock.

@@ -60,7 +60,8 @@ impl Relay {
         self.has_watchdog
     }
 
-    /// Starts the thread that passes the job's messages on. `may_go_on` says whether the run can outlast the job.
+    /// Starts the thread that passes the job's messages on. `may_go_on` says whether portalock may keep running after the job,
+    /// as with `--campaign` or a period.
     pub fn start(&self, may_go_on: bool) {
         let (socket, manager) = (self.socket.clone(), self.manager.clone());
         let pass_on = move || {
@@ -84,13 +85,14 @@ impl Relay {
 
 struct Message {
     text: Vec<u8>,
-    /// Descriptors for the manager to store, or to close as a barrier.
+    /// The file descriptors that came with the message. The service manager stores them, or closes them to confirm that it has
+    /// read all earlier messages (sd_notify_barrier(3)).
     files: Vec<OwnedFd>,
     sender: UCred,
 }
 
 impl Message {
-    /// Returns `None` after the shutdown.
+    /// Waits for the job's next message. Returns `None` once [`Relay::finish`] has shut the socket down.
     fn receive(socket: &UnixDatagram) -> Option<Self> {
         let mut text = vec![0; MAX_BYTES];
         let mut space =
@@ -118,7 +120,8 @@ impl Message {
     }
 
     /// Whether to trust the sender: every user of this host can send to an abstract socket. Root and portalock's own user are
-    /// trusted without a search of the job. They could kill portalock anyway, and the sender may have exited by now.
+    /// always trusted, because they could kill portalock anyway, and the sender may have exited. Any other sender has to be one
+    /// of the job's processes.
     fn is_from_the_job(&self) -> bool {
         let UCred { pid, uid, .. } = self.sender;
         uid.is_root()

@@ -8,11 +8,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// The process that has to send `WATCHDOG=1`.
+/// The variable in which the service manager names the process that has to send `WATCHDOG=1`.
 pub(super) const WATCHDOG_VARIABLE: &str = "WATCHDOG_PID";
 
-/// Sends each message to the manager's address. A connected socket would stop working when the manager restarts and makes a new
-/// one.
+/// An unconnected socket, which sends each message to the service manager's address. A connected one would stop working when
+/// the manager restarts and opens its socket anew.
 pub(super) struct Socket {
     pub(super) own: UnixDatagram,
     pub(super) manager: SocketAddr,
