@@ -88,7 +88,7 @@ pub struct Error {
 /// Why a server has refused a command, where the status does not tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// It has reached `maxclients`.
+    /// The server has reached `maxclients`.
     TooManyClients,
     UnknownCommand,
     /// The user may send the command, but not with this key or channel.

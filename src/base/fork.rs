@@ -20,7 +20,7 @@ static FORKING: Forking = Forking(UnsafeCell::new(None));
 /// Keeps the guard of `SOCKETS` from the handler before a fork until the handler after it.
 struct Forking(UnsafeCell<Option<MutexGuard<'static, Vec<RawFd>>>>);
 
-// SAFETY: only the handlers below use it, while they hold the mutex.
+// SAFETY: only the fork handlers below use the cell, and only while they hold the mutex of `SOCKETS`.
 unsafe impl Sync for Forking {}
 
 pub(crate) fn sockets() -> MutexGuard<'static, Vec<RawFd>> {
@@ -99,7 +99,7 @@ impl<T: Send + Sync> PerProcess<T> {
         Self(AtomicPtr::new(ptr::null_mut()))
     }
 
-    /// Returns the value of this process if it is still `fit`, and else makes a new one. The second result is
+    /// Returns the value of this process if there is one and `fit` accepts it, and else makes a new one. The second result is
     /// `true` if this call made the value.
     pub(crate) fn get_or_make(
         &self,

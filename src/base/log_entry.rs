@@ -4,7 +4,7 @@
 #[derive(Clone, Debug)]
 pub struct LogEntry {
     pub(crate) level: log::Level,
-    /// A number that all lines have in common that report the same thing, whatever the lock.
+    /// Identifies what the line reports. Lines that report the same thing have the same number, even for different locks.
     pub(crate) kind: u64,
     /// The text without the fields.
     pub(crate) text: String,

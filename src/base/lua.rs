@@ -38,9 +38,9 @@ impl Script {
     }
 }
 
-/// The text of a file in `src/redis/scripts` as it travels to the server: a constant of one line, without comments. Two hyphens
-/// begin a comment, also inside a string. Several files are joined into one script, so each can use the variables of those
-/// before it. With `named_errors`, the files run inside the function `run` of `named_errors.lua`.
+/// The text of a file in `src/redis/scripts` as a constant of one line, without comments, ready to send. A script must not have
+/// `--` inside a string, because that is removed as a comment too. Several files are joined into one script, so each can use
+/// the variables of those before it. With `named_errors`, the files run inside the function `run` of `named_errors.lua`.
 macro_rules! lua {
     ($($file:literal),+) => {
         lua!(@compact concat!($(lua!(@file $file)),+))

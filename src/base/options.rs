@@ -21,7 +21,7 @@ pub const KEEPALIVES: (Duration, Duration) =
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) const GRACE: Duration = Duration::from_millis(500);
 
-/// Refuses a huge text before anything copies or reads it. The error does not show it, because it can be secret.
+/// Refuses a huge text before anything copies or reads it. The error leaves the text out, because it can be a secret.
 pub(crate) fn check_length(what: &str, text: &str) -> Result<()> {
     if text.len() > MAX_TEXT_BYTES {
         return Err(invalid(format!("{what} is longer than {MAX_TEXT_BYTES} bytes")));
@@ -97,8 +97,8 @@ impl ClientOptions {
         Self::default()
     }
 
-    /// Sets the limit for one attempt to connect with the login, and for each answer of the server: 1 ms to a
-    /// year. The default is 5 s.
+    /// Sets the limit for one attempt to connect and log in, and for each answer of the server: 1 ms to a year. The default is
+    /// 5 s.
     pub fn connect_timeout(&mut self, span: Duration) -> Result<&mut Self> {
         self.connect_timeout = positive("connect_timeout", span)?;
         Ok(self)
@@ -147,9 +147,8 @@ impl ClientOptions {
         self
     }
 
-    /// Sets whether all locks of the client share one connection. In a cluster they share one connection to
-    /// each master. Locks with other times, such as another session timeout, share another connection. The
-    /// default is no.
+    /// Sets whether all locks of the client share one connection. In a cluster they share one connection to each master. Locks
+    /// whose time settings differ, such as the session timeout, get separate connections. The default is no.
     ///
     /// Many locks then need few connections. But if the connection is lost, all its locks are lost. Locks of
     /// the client with the same name wait for each other in the order of their acquires; readers hold the
@@ -302,10 +301,10 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Sets how long a holder believes in its lock without a confirmation of the server: 100 ms to a year. The
-    /// default is 4 s. The lock survives a stall of holder, network or server of less than three quarters of
-    /// this time. With [`reconnect`](Self::reconnect), the default outlasts a failover of the sentinels or the cluster,
-    /// or is the longest that fits into the URL's `max_pause`.
+    /// Sets how long a holder keeps its lock without hearing from the server: 100 ms to a year. The default is 4 s. The lock
+    /// survives a stall of holder, network or server of less than three quarters of this time. With
+    /// [`reconnect`](Self::reconnect), the default outlasts a failover of the sentinels or the cluster, or is the longest that
+    /// fits into the URL's `max_pause`.
     pub fn session_timeout(&mut self, span: Duration) -> Result<&mut Self> {
         if span < Duration::from_millis(100) {
             return Err(invalid("session_timeout must be at least 100 ms"));
@@ -314,8 +313,8 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// For the `portalock` command: raises the default session timeout of 4 s. Unlike a time that is set with
-    /// `session_timeout`, a default still grows to outlast a failover.
+    /// For the `portalock` command: raises the default session timeout of 4 s. With `reconnect`, the library can still raise
+    /// this default to outlast a failover. It never changes a time that is set with `session_timeout`.
     #[doc(hidden)]
     pub fn least_session_timeout(&mut self, span: Duration) -> &mut Self {
         self.least_session_timeout = span.clamp(SESSION_TIMEOUT, MAX_SPAN);
@@ -356,11 +355,13 @@ impl LockOptions {
         self.reconnect && self.session_timeout.is_none()
     }
 
-    /// Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
-    /// connection of a member: 1 ms to a year. The default is 1 s. A member that announces a longer time gets that.
+    /// Sets how often a waiter asks the holder for a sign of life, and how long a member must at least be silent before a
+    /// waiter ends its connection: 1 ms to a year. The default is 1 s. A member whose own session timeout and grace add up to
+    /// more may be silent for that longer time.
     ///
-    /// A lock that sets this, but neither [`session_timeout`](Self::session_timeout) nor [`grace`](Self::grace),
-    /// has no session timeout. It announces this time, and may learn of a loss after the next grant.
+    /// A lock that sets this, but none of [`session_timeout`](Self::session_timeout), [`grace`](Self::grace) and
+    /// [`reconnect`](Self::reconnect), has no session timeout. Waiters then reap its holder after this much silence, and the
+    /// holder may learn of the loss only after another client has got the lock.
     pub fn unavailable_timeout(&mut self, span: Duration) -> Result<&mut Self> {
         self.unavailable_timeout = positive("unavailable_timeout", span)?;
         self.has_check_times = true;
@@ -370,8 +371,8 @@ impl LockOptions {
     /// Sets the longest time between two checks by the first waiter whether the holder has crashed: 1 ms to a year. The default
     /// is 250 ms. The waiter checks every 22 ms at first, and later after 1 % of the time that it has waited.
     ///
-    /// When a foreign writer comes first, a waiter stays off the lock channel for one to three times this time at
-    /// most. It comes back at once when the channel is empty.
+    /// When a writer of portalocker comes first, the waiter leaves the lock channel so that this writer can get the lock. The
+    /// waiter comes back after one to three of these intervals, or as soon as the channel is empty.
     pub fn check_interval(&mut self, span: Duration) -> Result<&mut Self> {
         self.check_interval = positive("check_interval", span)?;
         Ok(self)
@@ -380,9 +381,9 @@ impl LockOptions {
     /// Sets the longest time between two health checks of a held lock: 100 ms to a year, or zero for no limit.
     /// The default is 10 s. A lock with a session timeout is checked at least four times in that timeout.
     ///
-    /// A lock that sets this, but neither [`session_timeout`](Self::session_timeout) nor [`grace`](Self::grace),
-    /// has no session timeout. It is lost if a check does not come back within the interval, or within the
-    /// unavailable timeout if that is shorter. That may be after the next grant.
+    /// A lock that sets this, but none of [`session_timeout`](Self::session_timeout), [`grace`](Self::grace) and
+    /// [`reconnect`](Self::reconnect), has no session timeout. It is lost if a check does not come back within the interval, or
+    /// within the unavailable timeout if that is shorter. By then another client may already have the lock.
     pub fn health_check_interval(&mut self, span: Duration) -> Result<&mut Self> {
         if !span.is_zero() && span < Duration::from_millis(100) {
             return Err(invalid(
@@ -409,9 +410,9 @@ impl LockOptions {
         self
     }
 
-    /// Sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or zero for
-    /// ever. The default is zero. All members of the lock need [`fencing_clock`](Self::fencing_clock), and a lock
-    /// without it cannot be made.
+    /// Sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or zero for ever. The default
+    /// is zero. Every client of the lock then needs [`fencing_clock`](Self::fencing_clock), or its tokens would start again
+    /// after the counter has expired. Making a lock with this option alone fails.
     pub fn fencing_expiry(&mut self, span: Duration) -> Result<&mut Self> {
         self.fencing_expiry = match span {
             Duration::ZERO => span,
@@ -420,10 +421,10 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Sets whether a hold outlives its connection. The default is no. The holder then has a reservation on
-    /// the server, and keeps the lock if it reaches a master within the session timeout: after a reset, a restart
-    /// or a failover. In return, the next holder has to wait for the reservation after a crash, and after the
-    /// start of a server.
+    /// Sets whether a hold outlives its connection. The default is no. The holder then has a reservation on the server, and
+    /// keeps the lock if it reaches a master within the session timeout: after a reset, a restart or a failover. The price is a
+    /// delay: after a holder has crashed, the next one waits until the reservation expires. A server that has just started
+    /// delays grants for as long, so that earlier holders can return.
     pub fn reconnect(&mut self, yes: bool) -> &mut Self {
         self.reconnect = yes;
         self
@@ -446,8 +447,9 @@ impl LockOptions {
         Ok(())
     }
 
-    /// Sets whether a semaphore accepts holders with another number of permits. The default is no. Each client takes only slots
-    /// below its own number, so the holders never exceed the greatest one in use. Other lock objects ignore this.
+    /// Sets whether a semaphore accepts holders with another number of permits. The default is no. A client with N permits
+    /// takes only the slots 0 to N - 1, so there are never more holders than the greatest N in use. Other lock objects ignore
+    /// this.
     pub fn resizable(&mut self, yes: bool) -> &mut Self {
         self.resizable = yes;
         self
@@ -478,9 +480,10 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Sets how long after its grant a hold ends: up to a year, or zero for no limit, which is the default. The holder is
-    /// then told of a loss with the reason `Evicted`, and keeps others out for its grace. A longer
-    /// [`hold_at_least`](Self::hold_at_least) goes on. The library cannot stop a thread that is still at work.
+    /// Sets how long after its grant a hold ends: up to a year, or zero for no limit, which is the default. The holder is then
+    /// told of a loss with the reason `Evicted`, and keeps others out for its grace. A longer
+    /// [`hold_at_least`](Self::hold_at_least) still keeps others out until it ends. The library cannot stop a thread that is
+    /// still at work.
     pub fn hold_at_most(&mut self, span: Duration) -> Result<&mut Self> {
         self.hold_at_most = bounded("hold_at_most", span)?;
         Ok(self)
@@ -488,8 +491,8 @@ impl LockOptions {
 
     /// Sets whether a lock that is released within its period stays on the lock channel until the period ends. The default is
     /// yes: portalocker and portalock 0.1 know no periods, and only the subscription keeps them out. The subscription also ends
-    /// when the client and its locks are dropped. Without this option, a lock stays subscribed only if the server does not keep
-    /// its period.
+    /// when the client and its locks are dropped. If this option is off, a released lock stays subscribed only if the server
+    /// has not stored the period.
     pub fn linger(&mut self, yes: bool) -> &mut Self {
         self.linger = yes;
         self
@@ -526,8 +529,8 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Sets whether people who ask who holds the lock see the host name, the process id, the label and the
-    /// time. The default is yes.
+    /// Sets whether people who ask who holds the lock see the host name, the process id, the label, and since when this client
+    /// holds or waits. The default is yes.
     pub fn disclose(&mut self, yes: bool) -> &mut Self {
         self.disclose = yes;
         self

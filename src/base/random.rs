@@ -9,9 +9,9 @@ pub(crate) fn fill(bytes: &mut [u8]) {
     if getrandom::fill(bytes).is_ok() {
         return;
     }
-    // In a static program with glibc, getrandom does not find the system call, and needs /dev/urandom. The standard library
-    // makes the call itself, for the keys of its hashers. A forked child has the same keys, so the process id and the time are
-    // hashed too.
+    // The getrandom crate fails in a static glibc program without /dev/urandom, because it does not find the system call there.
+    // The standard library still gets random keys for its hashers, so derive the bytes from those. A forked child has the keys
+    // of its parent, so the process id and the time are hashed too.
     let (keys, moment) = (RandomState::new(), (std::process::id(), SystemTime::now()));
     for (number, part) in bytes.chunks_mut(8).enumerate() {
         part.copy_from_slice(&keys.hash_one((moment, number)).to_ne_bytes()[..part.len()]);

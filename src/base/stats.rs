@@ -57,11 +57,11 @@ pub(crate) const NAMES: [&CStr; 17] = [
     c"stalled",
 ];
 
-/// The statistics of a client at one moment, counted from its making. All values except `held`, `waiting`
-/// and `stalled` only rise. A permit or a lock set counts as one lock.
+/// The statistics of a client at one moment, counted since the client was made. All values except `held`, `waiting` and
+/// `stalled` only rise. A permit or a lock set counts as one lock.
 ///
-/// Each value is exact. If other threads work meanwhile, two values may be from slightly different moments.
-/// But a part is never greater than its whole.
+/// Each value is exact. If other threads work meanwhile, two values may be from slightly different moments. But a count never
+/// exceeds one that includes it: for example, `held` never exceeds `acquires`.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Stats {
@@ -95,7 +95,7 @@ pub struct Stats {
     pub held: u64,
     /// Acquires that are running now, whatever they wait for.
     pub waiting: u64,
-    /// Those of them that cannot use the server, and go on trying.
+    /// Acquires that are running now, cannot use the server, and go on trying.
     pub stalled: u64,
     /// The waits of the acquires.
     pub waits: Waits,
@@ -248,8 +248,8 @@ impl Counters {
         self.begun.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Counts the end of an acquire, and its wait if it had to wait. The counters are written in an order in
-    /// which a reader that sees the end also sees the start.
+    /// Counts the end of an acquire, and its wait if it had to wait. A thread that reads the statistics and sees this end also
+    /// sees the start that `begins` has counted.
     pub(crate) fn ends(&self, status: Status, waited: Option<Duration>) {
         let outcome = match status {
             Status::Ok => &self.granted,
@@ -264,12 +264,13 @@ impl Counters {
         }
     }
 
-    /// Counts a lock that is held from now on. Call this after `ends`, or a reader could see more held locks than acquires.
+    /// Counts a lock that is held from now on. Call this after `ends`, or the statistics could show more held locks than
+    /// acquires.
     pub(crate) fn holds(&self) {
         self.held.fetch_add(1, Ordering::Release);
     }
 
-    /// Counts a hand-over. Call this after `ends`, or a reader could see more hand-overs than acquires.
+    /// Counts a hand-over. Call this after `ends`, or the statistics could show more hand-overs than acquires.
     pub(crate) fn handed_over(&self) {
         self.hand_overs.fetch_add(1, Ordering::Release);
     }
@@ -309,8 +310,8 @@ impl Counters {
         self.connections.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Reads the counters in the reverse of the order in which an acquire writes them. So a part is never greater than its
-    /// whole, whatever other threads count meanwhile: for example, `held` never exceeds `acquires`.
+    /// Reads the counters in the reverse of the order in which an acquire writes them. So a count never exceeds one that
+    /// includes it, whatever other threads count meanwhile: for example, `held` never exceeds `acquires`.
     pub(crate) fn read(&self) -> Stats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Acquire);
         let (hand_overs, held, losses) =

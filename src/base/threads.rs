@@ -5,8 +5,8 @@ use std::{io, thread};
 
 use super::error::{Error, Status};
 
-/// The signals that a thread causes itself. If one is blocked, a crash in a callback ends the process without the
-/// application's handler. `abort` unblocks its own signal.
+/// The signals that a thread causes itself. They must stay unblocked, or a crash in a callback would end the process without
+/// running the application's handler. `SIGABRT` is not listed, because `abort` unblocks it.
 const SYNCHRONOUS: [c_int; 6] =
     [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP, libc::SIGSYS];
 
@@ -29,7 +29,7 @@ pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Res
 }
 
 /// Starts a thread that the client needs to find its server. If the system has no thread to spare, that may be temporary. So
-/// the error has the status `Unreachable`, after which waiters and candidates try again.
+/// the error has the status `Unreachable`, after which acquires and leader elections try again.
 pub(crate) fn spawn_finder(
     name: &str,
     purpose: &str,

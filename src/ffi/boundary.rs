@@ -103,8 +103,9 @@ impl Context {
         Self { pointer: context, drop }
     }
 
-    /// Calls one of the program's callbacks with the context, and tells a thread sanitizer of the order before and
-    /// after the call.
+    /// Calls one of the program's callbacks with the context, and tells a thread sanitizer that the callback is
+    /// synchronized with the program's other threads. The sanitizer would otherwise report the callback's data as a
+    /// race.
     pub(super) fn enter(&self, call: impl FnOnce(*mut c_void)) {
         sanitizer::observe();
         call(self.pointer);

@@ -1,5 +1,6 @@
 //! Functions for bindings. C++, Go and Ruby let threads take turns at one lock object, so the library does not see
-//! those threads wait. With these functions a binding adds them to the statistics, and finds out what to tell them.
+//! those threads wait. With these functions a binding adds them to the statistics, and finds out which error to give a
+//! thread whose turn never came.
 
 use std::time::Duration;
 
@@ -33,7 +34,8 @@ fn wait_of(us: i64) -> Option<Duration> {
 /// at one lock object, so that the statistics have one outcome for each call. `pl_lock_count_turn` or
 /// `pl_lock_count_outcome` has to follow. `pl_lock_free` counts the callers that are left as cancelled.
 ///
-/// These three functions only count. They do not block, and ignore `NULL` and a lock that was freed before.
+/// This function, `pl_lock_count_turn` and `pl_lock_count_outcome` only change the statistics. They do not block, and
+/// ignore `NULL` and a lock that was freed before.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_count_caller(lock: *mut pl_lock) {
     with_own(lock, |lock| lock.tally().caller_comes());
@@ -83,7 +85,7 @@ pub extern "C" fn pl_lock_cancel_overdue(lock: *mut pl_lock) {
 /// @param lock   the lock
 /// @param error  receives the error; may be `NULL`
 /// @retval PL_OK            no outage is known
-/// @retval PL_UNRESPONSIVE  the server has not answered them for half a second
+/// @retval PL_UNRESPONSIVE  the server has not answered these acquires for half a second
 /// @return any other status is as in `pl_lock_acquire`
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error) -> pl_status {
@@ -94,8 +96,8 @@ pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error
 /// further thread share the hold, because readers that overlap could otherwise keep the writer out for ever.
 ///
 /// Sends nothing until a writer has come. From then on each call asks the server, until an answer shows that no writer
-/// waits. A writer that hangs counts for its session timeout and grace. An attempt of portalocker does not name its
-/// mode, and counts as a waiting writer for twice the unavailable timeout.
+/// waits. A writer that hangs counts as waiting until its session timeout and grace have passed. An attempt of
+/// portalocker does not name its mode, and counts as a waiting writer for twice the unavailable timeout.
 ///
 /// @param lock        the lock
 /// @param timeout_ms  how long to wait for the server, at most a year; a negative time counts as 0

@@ -98,13 +98,14 @@ pub extern "C" fn pl_client_ping(
     })
 }
 
-/// Waits until the server has answered all that the client's locks have sent, and until their leftover reservations are
-/// removed. Call it before the program exits, after releases that did not wait for the server. Blocks.
+/// Waits until the server has answered all that the client's locks have sent, and until the reservations of released
+/// locks are removed from the server. Call it before the program exits, after releases that did not wait for the
+/// server. Blocks.
 ///
 /// @param client      the client
 /// @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year)
 /// @param error       receives the error; may be `NULL`
-/// @retval PL_OK       no release is on its way
+/// @retval PL_OK       the server has confirmed all releases
 /// @retval PL_TIMEOUT  the server has not answered in time, or other threads keep a connection busy
 /// @retval PL_CANCELLED  `pl_client_cancel` has ended the wait
 /// @retval PL_INVALID  an argument is not valid

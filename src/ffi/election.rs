@@ -33,7 +33,7 @@ pub const PL_TERM_FAILED: pl_term_type = 4;
 pub struct pl_term {
     /// What has happened.
     pub kind: pl_term_type,
-    /// The error of `PL_TERM_FAILED`, `PL_LOST` for `PL_TERM_LOST`, and else `PL_OK`.
+    /// For `PL_TERM_FAILED`, the status of the error. For `PL_TERM_LOST`, `PL_LOST`. Otherwise `PL_OK`.
     pub status: pl_status,
     /// The reason of `PL_TERM_LOST`, and else 0.
     pub reason: pl_loss_reason,
@@ -118,8 +118,8 @@ pub extern "C" fn pl_election_is_leader(election: *const pl_election) -> bool {
 }
 
 /// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released. To
-/// avoid a deadlock, it does not wait if it is called from that callback, or from another callback for which that one
-/// waits.
+/// avoid a deadlock, this function does not wait if it is called from this election's callback, or from another
+/// callback that this election's callback is waiting for.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_election_resign(election: *mut pl_election) {
     let _order = sanitizer::exchange();
@@ -160,8 +160,9 @@ pub extern "C" fn pl_leader_watch_new(
     })
 }
 
-/// Returns the leader. The first call waits until that is known, and each later one until it has changed. A change is
-/// known within a second, and a term is returned once, unless an error came in between.
+/// Returns the leader. The first call waits until the watch knows who leads, and each later call waits for a change.
+/// The watch notices a change within a second. It returns the same term of a leader again only after it has returned an
+/// error.
 ///
 /// @param watch       the watch
 /// @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year), or `PL_WAIT_FOREVER`

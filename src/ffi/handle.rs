@@ -28,8 +28,8 @@ pub struct Slot<O: Opaque> {
 }
 
 impl<O: Opaque> Slot<O> {
-    /// Returns whether a parent of this process made the handle. If another thread of the parent used it
-    /// during the fork, its mutex stays locked in this process forever.
+    /// Returns whether a parent of this process made the handle. If another thread of the parent was using the handle
+    /// during the fork, the handle's lock stays locked in this process forever.
     fn is_foreign(&self) -> bool {
         self.generation.load(Ordering::Acquire) != Generation::now().number()
     }

@@ -129,7 +129,8 @@ pub extern "C" fn pl_hold_release_nowait(
     })
 }
 
-/// Like `pl_lock_release_unused`, for this hold only. The period of a lost hold stays if the object was acquired again.
+/// Like `pl_lock_release_unused`, for this hold only. If this hold was lost and the object has been acquired again
+/// since, the period of `hold_at_least` is not given back.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_hold_release_unused(
     lock: *mut pl_lock,

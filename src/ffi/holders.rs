@@ -30,9 +30,10 @@ pub struct pl_holder {
     /// The state of the member. For a foreign reader the library cannot tell whether it holds the lock
     /// already.
     pub state: pl_state,
-    /// Whether it has won an election among foreign waiters: 1 for yes, 0 for no, -1 if it does not say.
+    /// Whether this waiter says that it is next to get the lock, in the field `elected` of portalocker's protocol: 1
+    /// for yes, 0 for no, -1 if it does not say. This has nothing to do with `pl_election`.
     pub elected: i32,
-    /// Whether it is portalocker 3.2.0 or older, which sends no record and always holds exclusively.
+    /// Whether it is portalocker 3.2.0 or older, which answers only with a timestamp and always holds exclusively.
     pub legacy: bool,
     /// Whether it is a foreign member, which does not know the queue: portalocker, any version.
     pub foreign: bool,
@@ -48,9 +49,9 @@ pub struct pl_holder {
     /// How long it may be silent before a waiter reaps it, in milliseconds: its session timeout plus its grace.
     /// -1 if it announces no time.
     pub reap_after_ms: i64,
-    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
-    /// until it returns, or until the reservation expires. `pl_probe_holders` and `pl_probe_permits` also set it with
-    /// `period_only`.
+    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock until it
+    /// returns, or until the reservation expires. `pl_probe_holders` and `pl_probe_permits` also set this field
+    /// whenever `period_only` is true.
     pub away: bool,
     /// The slot whose permit it holds, in the list of `pl_probe_permits`; else -1.
     pub slot: i32,
@@ -84,7 +85,7 @@ impl HolderList {
     }
 
     /// Makes a list of at most one holder, for `pl_list_locks` and `pl_leader_watch_next`. Unlike the probe functions,
-    /// these do not set `away` for a holder of which only the period is left.
+    /// these do not set `away` for an entry with `period_only`.
     pub(super) fn of_one(mut holder: Option<Member>) -> Self {
         if let Some(Member { away, period: Some(period), .. }) = &mut holder {
             *away &= !period.is_alone;
@@ -101,7 +102,7 @@ fn entry(
         let Some(text) = text else {
             return std::ptr::null();
         };
-        // The bytes of the string do not move when the vector grows.
+        // The returned pointer stays valid when `strings` grows, because each string has its own allocation.
         strings.push(c_string(text));
         strings.last().map_or(std::ptr::null(), |text| text.as_ptr())
     };
@@ -200,8 +201,8 @@ pub extern "C" fn pl_probe_permits(
     })
 }
 
-/// Asks who holds the places of `pl_places_new` whose slots are below `places`. This costs the server much less than
-/// `pl_probe_permits`. Changes nothing. Blocks.
+/// Asks who holds the places of a job (see `pl_places_new`). Only the slots 0 to `places` - 1 are checked. This costs
+/// the server much less than `pl_probe_permits`. Changes nothing. Blocks.
 ///
 /// @param client      the client
 /// @param name        the name of the places
@@ -250,9 +251,9 @@ pub extern "C" fn pl_holders_free(holders: *mut pl_holders) {
     complete(|| drop(take(holders)));
 }
 
-/// Ends the connections of all members of a lock or a semaphore that do not answer a ping in time. Ends only
-/// connections that have exactly the name of such a member. Every acquire does this when it has to; this function
-/// is for people. Blocks.
+/// Ends the connections of all members of a lock or a semaphore that do not answer a ping in time. A connection is
+/// ended only if its name in `CLIENT LIST` is exactly that of a silent member. Acquires do this by themselves when
+/// needed, so this function is for operators' tools. Blocks.
 ///
 /// @param client      the client
 /// @param channel     the name of the lock

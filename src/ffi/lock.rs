@@ -174,9 +174,9 @@ pub extern "C" fn pl_lock_acquire_mode(
 /// This can block: for a round trip, or for seconds if the server stalls. An event loop uses
 /// `pl_lock_release_nowait`.
 ///
-/// The call waits for the confirmation of the server if the last one is older than half of the unavailable
-/// timeout, or of the session timeout. It waits for the longest of these two timeouts and 1 s. Without a
-/// confirmation by then, the lock counts as lost.
+/// The call waits for the server to confirm the release only if the server has not confirmed the hold recently: within
+/// half of the unavailable timeout, and within half of the session timeout. The wait is limited to the longer of these
+/// two timeouts, but to no less than 1 s. Without a confirmation by then, the lock counts as lost.
 ///
 /// @param lock   the lock
 /// @param error  receives the error; may be `NULL`
@@ -212,8 +212,9 @@ pub extern "C" fn pl_lock_release_nowait(
 }
 
 /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
-/// run the job. The period is given back even if the lock has no connection, as after a loss. Only in that case does
-/// the call wait to give it back, for up to 2 s. The period of a shared hold stays: it may be another reader's too.
+/// run the job. The period is given back even if the lock has no connection, as after a loss. Only without a connection
+/// does the call wait until the period is given back, for up to 2 s. The period of a shared hold stays: it may be
+/// another reader's too.
 ///
 /// @param lock   the lock
 /// @param error  receives the error; may be `NULL`
@@ -269,8 +270,8 @@ pub extern "C" fn pl_lock_cancel(lock: *mut pl_lock) {
 /// not confirmed the lock for the session timeout. If this process stalled for that long and no other
 /// client has asked for the lock, the hold goes on after one round trip.
 ///
-/// A lock without a session timeout, or one whose connection has just ended, may be lost while this is true.
-/// `pl_lock_check` does not have this gap.
+/// A lock without a session timeout, or one whose connection has just ended, may be lost while this is true. Use
+/// `pl_lock_check` to detect such a loss.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_is_held(lock: *const pl_lock) -> bool {
     let ask = |handle: &Arc<LockHandle>| handle.lock.is_held();
@@ -351,7 +352,8 @@ pub extern "C" fn pl_lock_certain_for(lock: *const pl_lock) -> i64 {
 /// processes, of other languages, and of portalocker 4.2 or newer. A resource can remember the highest token
 /// that it has seen, and refuse lower ones. Then a holder that acts late does no harm.
 ///
-/// If the object was acquired again, a late thread gets the token of that later hold. Use `pl_hold_fencing_token`.
+/// If a thread's hold was lost and another thread has acquired the object since, this function gives the first thread
+/// the token of the new hold. `pl_hold_fencing_token` prevents that.
 ///
 /// @param lock   the lock
 /// @param token  receives the token
@@ -464,7 +466,8 @@ pub struct pl_loss {
 /// callbacks. `call` must not throw an exception, and must not leave by `longjmp`.
 ///
 /// `drop` is called exactly once, when the library will not call `call` again. It runs on the callback thread, or in a
-/// call that sets a callback or frees the lock. So a slow `drop` cannot cause the loss of a lock.
+/// call that sets a callback or frees the lock. It never runs on the keep-alive thread, so a slow `drop` cannot cause
+/// the loss of a lock.
 #[repr(C)]
 pub struct pl_lost_callback {
     /// The first argument of both functions. They may run on any thread.

@@ -69,7 +69,8 @@ impl Handler {
     fn handle(self: Arc<Self>, record: &Record) {
         let message = c_string(&log_line(record));
         self.context.enter(|context| (self.call)(context, record.level() as i32, message.as_ptr()));
-        // The `drop` of a handler that was replaced meanwhile must not delay this thread: it may serve held locks.
+        // If the handler was replaced during the call, run its `drop` on the callback thread. The current thread may be
+        // the keep-alive thread, where a slow `drop` could cause the loss of locks.
         if let Some(replaced) = Arc::into_inner(self) {
             dispatch(Box::new(move || drop(replaced)));
         }
@@ -88,7 +89,8 @@ impl<T> Sink<T> {
     }
 }
 
-/// Where the lines go. A binding can use the queue in a program that has a handler of its own.
+/// Where the lines go. A handler and the queue can be active together, so that a binding's queue does not displace the
+/// program's handler.
 #[derive(Default)]
 struct Sinks {
     handler: Option<Sink<Handler>>,

@@ -34,7 +34,7 @@ pub struct pl_lock_in_use {
     pub silent: u64,
     /// How many permits it has, if it is a semaphore; else 0. Each holder then has one of them.
     pub permits: u32,
-    /// The name of the semaphore, if it is one of its inner locks; else `NULL`.
+    /// The name of the semaphore, if this entry is one of the inner locks that a semaphore is built from; else `NULL`.
     pub part_of: *const c_char,
 }
 
@@ -125,10 +125,11 @@ pub extern "C" fn pl_locks_free(locks: *mut pl_locks) {
 }
 
 /// Ends the holds of a lock. Each holder is told of a loss with `PL_LOSS_EVICTED`, and has its grace before the next
-/// grant. Its other locks stay. Blocks.
+/// grant. The holder keeps its other locks. Blocks.
 ///
-/// The call takes longer than the timeout in two cases. Members that do not answer are reaped as by `pl_reap_silent`.
-/// A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
+/// The call takes longer than the timeout in two cases. Members that do not answer are reaped as by `pl_reap_silent`. A
+/// holder that cannot log in any more is disconnected, and the call keeps other clients out while that holder stops its
+/// work.
 ///
 /// @param client      the client
 /// @param name        the name of the lock

@@ -82,7 +82,7 @@ pub extern "C" fn pl_client_options_new(
     })
 }
 
-/// Sets the limit for one attempt to connect with the login, and for each answer of the server.
+/// Sets the limit for one attempt to connect and log in, and for each answer of the server.
 ///
 /// @param options  the options
 /// @param ms       the limit in milliseconds: 1 to 31622400000 (a year). The default is 5000
@@ -168,10 +168,9 @@ pub extern "C" fn pl_client_options_set_password_file(
 /// Sets whether all locks of the client share one connection. In a cluster they share one connection to each
 /// master.
 ///
-/// Many locks then need few connections. But if the connection is lost, all its locks are lost. Locks of the
-/// client with the same name wait for each other in the order of their acquires; readers hold the lock
-/// together. One health check covers all locks. Locks with other times, such as another session timeout, share
-/// another connection.
+/// Many locks then need few connections. But if the connection is lost, all its locks are lost. Locks of the client
+/// with the same name wait for each other in the order of their acquires; readers hold the lock together. One health
+/// check covers all locks. Locks whose time settings differ, such as the session timeout, get separate connections.
 ///
 /// If a shared connection falls silent, waiters of this library can end it, but portalocker cannot, because
 /// the name of the connection does not contain the names of the locks.
@@ -355,8 +354,9 @@ pub extern "C" fn pl_lock_options_set_timeout(
 }
 
 /// Sets the longest time between two checks by the first waiter whether the holder has crashed. The waiter checks every
-/// 22 ms at first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, a
-/// waiter backs off for one to three times this time at most.
+/// 22 ms at first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, the
+/// waiter leaves the lock channel so that this writer can get the lock. The waiter comes back after one to three of
+/// these intervals, or as soon as the channel is empty.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 250
@@ -373,11 +373,15 @@ pub extern "C" fn pl_lock_options_set_check_interval(
     })
 }
 
-/// Sets how long a holder believes in its lock without a confirmation of the server. The lock survives a stall
-/// of holder, network or server of less than three quarters of this time.
+/// Sets how long a holder keeps its lock without hearing from the server. The lock survives a stall of holder, network
+/// or server of less than three quarters of this time.
+///
+/// With `reconnect` and sentinels or a cluster, the default grows to outlast a failover. With Redis's own defaults it
+/// is then 44 s under Sentinel and 34 s in a cluster. If the URL has `max_pause`, the default with `reconnect` is
+/// instead the longest time that fits into that pause.
 ///
 /// @param options  the options
-/// @param ms       the time in milliseconds: 100 to 31622400000 (a year). The default is 4000
+/// @param ms       the time in milliseconds: 100 to 31622400000 (a year). The default is 4000, except as above
 /// @param error    receives the error; may be `NULL`
 /// @return `PL_OK` or `PL_INVALID`
 #[unsafe(no_mangle)]
@@ -423,9 +427,10 @@ pub extern "C" fn pl_lock_options_set_hold_at_least(
     set_lock(options, error, |options| options.hold_at_least(span("hold_at_least", ms)?).map(drop))
 }
 
-/// Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps others
-/// out for its grace. A longer `hold_at_least` goes on. The library cannot stop a thread that is still at work.
-/// Such a thread could see or end a later hold through the `pl_lock_` functions, so use a `pl_hold`.
+/// Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps
+/// others out for its grace. A longer `hold_at_least` still keeps others out until it ends. The library cannot stop a
+/// thread that is still at work. Such a thread could see or end a later hold through the `pl_lock_` functions, so use a
+/// `pl_hold`.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: up to 31622400000 (a year), or 0 for no limit, which is the default
@@ -442,8 +447,8 @@ pub extern "C" fn pl_lock_options_set_hold_at_most(
 
 /// Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until the period ends.
 /// portalocker and portalock 0.1 know no periods, and only the subscription keeps them out. The subscription also ends
-/// when the client and its locks are freed. Without this option, a lock stays subscribed only if the server does not
-/// keep its period.
+/// when the client and its locks are freed. If this option is off, a released lock stays subscribed only if the server
+/// has not stored the period.
 ///
 /// @param options  the options
 /// @param linger   the default is true
@@ -461,8 +466,8 @@ pub extern "C" fn pl_lock_options_set_linger(
     })
 }
 
-/// Sets whether a semaphore accepts holders with another number of permits. Each client takes only slots below its own
-/// number, so the holders never exceed the greatest one in use. Other lock objects ignore this.
+/// Sets whether a semaphore accepts holders with another number of permits. A client with N permits takes only the
+/// slots 0 to N - 1, so there are never more holders than the greatest N in use. Other lock objects ignore this.
 ///
 /// @param options    the options
 /// @param resizable  the default is false
@@ -496,11 +501,12 @@ pub extern "C" fn pl_lock_options_set_take(
     set_lock(options, error, |options| options.take(permits).map(drop))
 }
 
-/// Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
-/// connection of a member. A member that announces a longer time gets that.
+/// Sets how often a waiter asks the holder for a sign of life, and how long a member must at least be silent before a
+/// waiter ends its connection. A member whose own session timeout and grace add up to more may be silent for that
+/// longer time.
 ///
-/// A lock that sets this, but neither `session_timeout` nor `grace`, has no session timeout, and may learn of a
-/// loss after the next grant.
+/// A lock that sets this, but none of `session_timeout`, `grace` and `reconnect`, has no session timeout, and may learn
+/// of a loss only after another client has got the lock.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 1000
@@ -520,9 +526,9 @@ pub extern "C" fn pl_lock_options_set_unavailable_timeout(
 /// Sets the longest time between two health checks of a held lock. A lock with a session timeout is checked at
 /// least four times in that timeout.
 ///
-/// A lock that sets this, but neither `session_timeout` nor `grace`, has no session timeout. It is lost if a
-/// check does not come back within the interval, or within the unavailable timeout if that is shorter. That may
-/// be after the next grant.
+/// A lock that sets this, but none of `session_timeout`, `grace` and `reconnect`, has no session timeout. It is lost if
+/// a check does not come back within the interval, or within the unavailable timeout if that is shorter. By then
+/// another client may already have the lock.
 ///
 /// @param options  the options
 /// @param ms       the interval in milliseconds: 100 to 31622400000 (a year), or 0 for no limit. The
@@ -577,8 +583,9 @@ pub extern "C" fn pl_lock_options_set_fencing_clock(
     })
 }
 
-/// Sets how long the server keeps the fencing counter after the latest token. All members of the lock need
-/// `fencing_clock`; without it `pl_lock_new` returns `PL_INVALID`.
+/// Sets how long the server keeps the fencing counter after the latest token. Every client of the lock then needs
+/// `fencing_clock`, or its tokens would start again after the counter has expired. With this option alone,
+/// `pl_lock_new` returns `PL_INVALID`.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year), or 0 for ever. The default is 0
@@ -595,9 +602,10 @@ pub extern "C" fn pl_lock_options_set_fencing_expiry(
     })
 }
 
-/// Sets whether a hold outlives its connection. The holder then has a reservation on the server, and keeps the
-/// lock if it reaches a master within the session timeout: after a reset, a restart or a failover. In return,
-/// the next holder has to wait for the reservation after a crash, and after the start of a server.
+/// Sets whether a hold outlives its connection. The holder then has a reservation on the server, and keeps the lock if
+/// it reaches a master within the session timeout: after a reset, a restart or a failover. The price is a delay: after
+/// a holder has crashed, the next one waits until the reservation expires. A server that has just started delays grants
+/// for as long, so that earlier holders can return.
 ///
 /// @param options  the options
 /// @param yes      the default is `false`
@@ -652,7 +660,8 @@ pub extern "C" fn pl_lock_options_set_label(
     set_lock(options, error, |options| options.label(text("the label", label)?).map(drop))
 }
 
-/// Sets whether people who ask who holds the lock see the host name, the process id, the label and the time.
+/// Sets whether people who ask who holds the lock see the host name, the process id, the label, and since when this
+/// client holds or waits.
 ///
 /// @param options  the options
 /// @param yes      the default is `true`

@@ -16,12 +16,12 @@ use crate::protocol::{MAX_NAME_BYTES, Mode};
 /// Makes a lock object for one permit of a semaphore. Sends nothing to the server. At most `permits` objects with
 /// this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
 ///
-/// All functions for locks take the object, but not in shared mode. A fencing token belongs to the slot. An acquire
-/// fails with `PL_INVALID` if holders have another number of permits, unless it is resizable. docs/recipes.md has the
-/// details.
+/// The object works with all functions for locks, but cannot be acquired in shared mode. Each slot has its own fencing
+/// tokens. An acquire fails with `PL_INVALID` if holders have another number of permits, unless the option `resizable`
+/// is set. docs/recipes.md has the details.
 ///
 /// @param client   the client; may be freed before the lock
-/// @param name     as in `pl_lock_new`, with room for `-permits-256` behind it
+/// @param name     as in `pl_lock_new`, but short enough that the library can append `-permits-256`
 /// @param permits  1 to 256
 /// @param options  the settings, or `NULL` for the defaults; copied
 /// @param lock     receives the object; free it with `pl_lock_free`
@@ -44,8 +44,8 @@ pub extern "C" fn pl_semaphore_new(
     })
 }
 
-/// Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if no
-/// permit is held. If the object holds several permits, the result is the lowest slot. Does not block.
+/// Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same slot. -1
+/// if no permit is held. If the object holds several permits, the result is the lowest slot. Does not block.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_slot(lock: *const pl_lock) -> i32 {
     pl_lock_slot_at(lock, 0)
@@ -61,9 +61,10 @@ pub extern "C" fn pl_lock_slot_at(lock: *const pl_lock, index: usize) -> i32 {
     slot.map_or(-1, u32::cast_signed)
 }
 
-/// Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the
-/// plain lock with this name. With one place, the fencing token belongs to the plain lock, and there is no slot. A
-/// waiter costs the server as much as one plain waiter for each place, so few should wait.
+/// Makes a lock object that limits how many copies of a job run at once. Each running copy holds one of the `places`.
+/// The object is a resizable semaphore whose slot 0 is also the ordinary lock with this name. If `places` is 1, the
+/// fencing token is that of the ordinary lock, and there is no slot. Each waiter costs the server as much as `places`
+/// waiters for an ordinary lock, so keep the waiters few.
 ///
 /// @param client   the client; may be freed before the lock
 /// @param name     as in `pl_semaphore_new`
@@ -91,12 +92,12 @@ pub extern "C" fn pl_places_new(
 /// Makes a lock object that holds several locks, all or none, under one timeout. Sends nothing to the server. Sets
 /// never deadlock with each other, and do not starve. The loss of one lock is the loss of the set.
 ///
-/// All functions for locks take the object, but not in shared mode: each name has its own mode. The name of the
-/// object is the first name in the order of their bytes.
+/// The object works with all functions for locks, but cannot be acquired in shared mode, because `modes` sets the mode
+/// of each lock. `pl_lock_name` returns the name that comes first when the names are sorted by their bytes.
 ///
 /// @param client   the client; may be freed before the lock
-/// @param names    `count` names as in `pl_lock_new`: 1 to 256 different ones. A repeated name counts once, in the
-///                 stronger mode
+/// @param names    `count` names as in `pl_lock_new`: 1 to 256 different ones. A repeated name counts once, and is
+///                 exclusive if any of its modes is
 /// @param modes    `count` modes, `PL_MODE_SHARED` or `PL_MODE_EXCLUSIVE`; `NULL` if all are exclusive
 /// @param count    the length of the arrays
 /// @param options  the settings of each lock, or `NULL` for the defaults; copied

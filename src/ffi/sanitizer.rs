@@ -1,4 +1,4 @@
-//! Tells a program's thread sanitizer about the order that grants and callbacks give.
+//! Tells a program's thread sanitizer that locks and callbacks synchronize the program's threads.
 //!
 //! The sanitizer sees neither the server nor the mutexes of a library that was built without it. So it would report data
 //! that a lock guards, or that a callback gets, as a race. One address stands for all locks, because sets, semaphores and
@@ -41,7 +41,8 @@ pub(super) fn exchange() -> impl Drop {
 }
 
 fn annotate(annotation: Annotation) {
-    // In the build of `./dev sanitize`, the added order would hide the library's own races.
+    // `./dev sanitize` builds the library itself with the sanitizer. There the annotations would hide the library's own
+    // races.
     if cfg!(instrumented) {
         return;
     }

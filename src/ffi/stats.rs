@@ -69,8 +69,8 @@ pub const PL_STAT_STALLED: pl_stat = 17;
 /// Reads the statistics of a client and its locks, from the making of the client until now. Sends nothing,
 /// does not block, and copies only some kilobytes.
 ///
-/// Each value is exact. If other threads work meanwhile, two values may be from slightly different moments.
-/// But a part is never greater than its whole.
+/// Each value is exact. If other threads work meanwhile, two values may be from slightly different moments. But a count
+/// never exceeds one that includes it: for example, `PL_STAT_HELD` never exceeds `PL_STAT_ACQUIRES`.
 ///
 /// @param client  the client
 /// @param stats   receives the statistics; free them with `pl_stats_free`

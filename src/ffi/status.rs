@@ -98,7 +98,7 @@ pub const PL_LOSS_PROTOCOL: pl_loss_reason = 3;
 pub const PL_LOSS_UNRESPONSIVE: pl_loss_reason = 4;
 /// The keep-alive thread has died, so the holder cannot answer other members.
 pub const PL_LOSS_INTERNAL: pl_loss_reason = 5;
-/// The server is no longer the master, says the server itself, a sentinel or the cluster.
+/// The server is no longer the master. The server itself, a sentinel or the cluster has reported that.
 pub const PL_LOSS_DEMOTED: pl_loss_reason = 6;
 /// An operator has evicted the holder, or it has reached `hold_at_most`.
 /// No other client gets the lock before the grace is over.

@@ -72,8 +72,8 @@ pub(super) fn ask_report(connection: &mut BlockingConnection) -> Result<ClusterR
     Ok(ClusterReport { is_up, ranges })
 }
 
-/// Reads `[first, last, [host, port, id, …], replicas…]`. A node that does not know its own host leaves it out. Then it
-/// is the host that was asked.
+/// Reads `[first, last, [host, port, id, …], replicas…]`. A node that does not know its own host leaves it out, and the host of
+/// `asked` is used instead.
 fn read_range(range: &Reply, asked: &Server) -> Option<(SlotRange, Vec<(String, Location)>)> {
     let Reply::Items(parts) = range else { return None };
     let [Reply::Number(first), Reply::Number(last), master, replicas @ ..] = parts.as_slice()

@@ -119,8 +119,8 @@ impl Target {
             Worker::Slots => target.refresh_slots(),
             Worker::Sentinel(poller) => target.poll_sentinels(*poller),
             Worker::NodeTimeout(node, _) => {
-                // Pause after a failure, so that callers share this thread. A node that refuses connections fails at once, and
-                // each caller would get a new thread.
+                // Sleep before reporting a failure, so that callers who come meanwhile wait for this worker. A refused
+                // connection fails at once, so each caller would otherwise start a new thread.
                 let timeout = ask_node_timeout(&target.node(node))
                     .inspect_err(|_| std::thread::sleep(SPACING));
                 target.drive(|router, now| router.node_timeout_reported(&worker, timeout, now));

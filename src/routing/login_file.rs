@@ -43,7 +43,7 @@ impl LoginFile {
     }
 
     /// Reads the file again, and returns the login if it has changed. The file may be half written, and only the server can
-    /// tell half a password from a whole one. So `try_login` has to log in with it first. Blocks.
+    /// tell half a password from a whole one. So a new login is returned only after `try_login` has succeeded with it. Blocks.
     pub(crate) fn read_again(
         &mut self,
         target: &Target,

@@ -66,7 +66,8 @@ pub(super) fn ask(
         down_after: number("down-after-milliseconds").map(Duration::from_millis),
         sentinels: number("num-other-sentinels").map(|others| others + 1),
         asked,
-        // If the user may not send `CKQUORUM`, the sentinel is believed.
+        // Only an explicit "no majority" counts. After any other error, such as a missing permission for `CKQUORUM`, assume
+        // that the sentinel sees a majority.
         backed: quorum.reason() != Some(Reason::NoMajority),
     }))
 }

@@ -1,4 +1,4 @@
-//! The connection on which a worker asks a sentinel again and again. The router says which one, and when.
+//! The connection on which a worker asks a sentinel again and again. The router says which sentinel to ask, and when.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

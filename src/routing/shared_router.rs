@@ -17,8 +17,8 @@ pub(super) type Caller = Box<dyn FnOnce(Result<Vec<Address>>) + Send>;
 
 pub(crate) struct SharedRouter {
     router: Mutex<Router<Caller>>,
-    /// When a router with sentinels was last locked, by the monotonic clock and by the wall clock. A gap between them reveals a
-    /// suspension.
+    /// When a router with sentinels was last locked, by the monotonic clock and by the wall clock. If the wall clock has
+    /// advanced further since then, the machine may have been suspended.
     used: Mutex<Option<(Instant, SystemTime)>>,
 }
 

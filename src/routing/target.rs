@@ -18,7 +18,7 @@ use crate::redis::reservations::{MaxPause, ReservationTimes, VOUCHES_FOR};
 use crate::redis::server::{Access, CurrentLogin, Kind, Server};
 use crate::redis::transport::{Address, Location, Tls, Validity};
 
-/// How late the timers of a node may run.
+/// A margin for a cluster node that notices the end of its node timeout late.
 const NODE_SLACK: Duration = Duration::from_millis(500);
 
 /// The default of `down-after-milliseconds` in Redis. The client assumes it if the sentinels do not report their setting.
@@ -27,12 +27,13 @@ const DOWN_AFTER: Duration = Duration::from_secs(30);
 /// The time allowed for electing a new master once the old one counts as down, and for the client to hear of the result.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 
-/// A holder renews its reservation more often if its session timeout barely outlasts a failover. That rule never shortens the
-/// interval below this.
+/// A holder renews its reservation more often if its session timeout barely outlasts a failover. This is the shortest interval
+/// that it then uses.
 const SHORTEST_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time between two renewals if the session timeout is derived from a setting of the servers. An operator may lower
-/// that setting during a hold, and even the shortest session timeout that results has to leave time for one more renewal.
+/// The longest time between two renewals of a reservation, if the session timeout is derived from `down-after-milliseconds` or
+/// `cluster-node-timeout`. An operator may lower that setting during a hold, which shortens the session timeout. The next
+/// renewal must still come in time.
 const LONGEST_RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The topology of the servers, and the login. Its text form does not contain the login.
@@ -78,8 +79,8 @@ impl Target {
         }
     }
 
-    /// How many of two facts logins have discovered: that the server speaks only RESP2, and that it is a cluster node. The
-    /// login that discovers one fails, so a caller tries again if this number has risen.
+    /// A login can fail because it discovers that the server speaks only RESP2, or that it is a cluster node. This counts those
+    /// discoveries, from 0 to 2. If the number has risen during a failed login, the caller should try again.
     pub(crate) fn learned(&self) -> u8 {
         self.access.learned()
     }
@@ -261,8 +262,9 @@ impl Target {
     }
 
     /// The timeouts that follow from the lowest `down-after-milliseconds` or `cluster-node-timeout` that the servers report
-    /// now. `None` unless the lock's session timeout is derived from that setting. A holder has to adopt a lowered setting:
-    /// after a failover, a new client may pause only for the shorter time, and take the lock.
+    /// now. `None` unless the lock's session timeout is derived from that setting. If an operator lowers the setting, a holder
+    /// has to shorten its session timeout too. After a failover, other clients pause only for the shorter time, and could take
+    /// the lock while the holder still counts on it.
     pub(crate) fn shortest_timeouts(&self, options: &LockOptions) -> Option<HoldTimeouts> {
         let silence = match &self.topology {
             _ if !options.follows_failovers() || self.max_pause().is_some() => None,
@@ -284,8 +286,8 @@ impl Target {
         }
         let by_majority = self.counts_majority();
         let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };
-        // The time must also cover holders that run an earlier version of the library. Those believe a single sentinel, and do
-        // not derive their session timeout from the time of a failover.
+        // The time must also cover holders that run an earlier version of the library. Those rely on a single sentinel's
+        // answer, and do not derive their session timeout from the time of a failover.
         let earlier = reservation_life(options.timeouts(), self.overlap());
         reservation_life(timeouts, overlap).max(earlier)
     }
@@ -295,7 +297,7 @@ impl Target {
         self.reservation_times.least()
     }
 
-    /// How long there may be no master after one has failed. Zero for a plain URL.
+    /// How long there may be no master after one has failed. Zero if the URL names one server.
     pub(crate) fn failover_time(&self) -> Duration {
         match &self.topology {
             Topology::Single(_) => Duration::ZERO,
@@ -313,7 +315,7 @@ impl Target {
     }
 
     /// For how long after a failover the old master may still make and renew reservations. With sentinels, this is the time for
-    /// a client that believes a single one, and does not count a majority.
+    /// a client that relies on a single sentinel's answer, and does not count a majority.
     pub(crate) fn overlap(&self) -> Duration {
         match &self.topology {
             Topology::Single(_) => Duration::ZERO,

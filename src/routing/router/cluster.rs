@@ -119,8 +119,8 @@ impl ClusterRoutes {
     }
 
     /// Whether a redirect names a master that the map lacks, and no refresh has looked for it yet. The request then has to wait
-    /// for a new map. Without one, its connection would not know which slots' keys record how long that node has been a master
-    /// (`SlotMap::anchors`), so each later client would start the pause again.
+    /// for a new map. The map says which keys record how long that node has been a master (`SlotMap::anchors`). Without those
+    /// keys, each later client would take the master for new, and start the pause again.
     fn awaits_map(&self, redirect: &Redirect) -> bool {
         self.ended_refresh <= redirect.after_refresh
             && !self.map.masters().any(|master| *master == redirect.to)
@@ -142,8 +142,8 @@ impl ClusterRoutes {
         };
         match master {
             Some(master) => (!self.is_doubted(master)).then_some(true),
-            // The map has no such master. But while a master is in doubt, the node at this address may be its successor, so the
-            // answer is unknown.
+            // The map does not lead to this address. The answer is still unknown if a slot was given, because the node may
+            // serve other slots. It is also unknown after a master has failed, because the node may have replaced that master.
             None => (slot.is_none() && self.doubted.is_empty()).then_some(false),
         }
     }
@@ -158,8 +158,8 @@ impl ClusterRoutes {
             return;
         };
         if self.doubted.is_empty() {
-            // Ask another seed first next time. The one that supplied the map may be cut off from the cluster, and would repeat
-            // the old map.
+            // Next time, begin with another of the URL's nodes. The one that supplied the map may be cut off from the cluster,
+            // and would repeat the old map.
             self.seeds.rotate_left(1);
         }
         self.suspect(&node, now);
@@ -178,7 +178,7 @@ impl ClusterRoutes {
         self.suspects.iter().position(|(other, _)| other == node)
     }
 
-    /// The nodes to ask, in order: the seeds, the other masters, and then those that have failed.
+    /// The nodes to ask, in order: those that the URL names, the other masters, and then those that have failed.
     pub(in crate::routing) fn candidates(&self) -> Vec<Location> {
         let mut nodes = self.seeds.clone();
         for master in self.map.masters() {
@@ -296,7 +296,8 @@ impl ClusterRoutes {
                 format!("no node of {} can name the master for the lock: {error}", self.label);
             error = Error::new(Status::Unreachable, text);
         }
-        // Later callers do not get a refused login or a TLS error, because they may have a new password or new certificates.
+        // Do not reuse a refused login or a TLS error for later callers. They may have a new password or new certificates, so
+        // they start a new refresh.
         let until = if matches!(error.status(), Status::Auth | Status::Tls) {
             now
         } else {

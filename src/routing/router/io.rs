@@ -17,8 +17,8 @@ pub struct Need {
     /// Whether the connection is for a lock with `reconnect`. The router then also waits for a cluster's node timeout, or for a
     /// majority of the sentinels.
     pub reserves: bool,
-    /// The revision of the client's login. A caller with a new password must not get the error of a search that used the old
-    /// one.
+    /// A number that changes when the client's credentials change. A caller with a new password must not get the error of a
+    /// search that used the old one.
     pub login: u32,
 }
 
@@ -50,7 +50,8 @@ pub enum Worker {
 /// Which sentinels a worker asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Poller {
-    /// The worker asks the sentinel that the client follows, and moves on to the next when that one no longer names the master.
+    /// The worker asks one sentinel, whose answers tell the client where the master is. When that sentinel gives no usable
+    /// answer, the worker moves on to the next.
     Any,
     /// The worker asks only the sentinel with this index, for its vote. Each sentinel has such a worker, so that a silent one
     /// delays no other.
@@ -61,7 +62,7 @@ pub enum Poller {
 pub enum NodeStep {
     /// Ask, and call `Router::slots_reported`.
     Ask(NodeQuestion),
-    /// Come back at this time.
+    /// Wait until this time, and then call `Router::next_node` again.
     Wait(Instant),
 }
 
@@ -102,7 +103,7 @@ pub(super) enum Purpose<C> {
     Check,
 }
 
-/// A sentinel's report, with the poller that got it and whether the client follows it.
+/// A sentinel's report, with the worker that got it and the router's decision on how to use it.
 pub(super) struct JudgedReport {
     pub(super) report: MasterReport,
     pub(super) poller: Poller,

@@ -28,8 +28,8 @@ struct Outage {
     address: Address,
     error: Error,
     failed: Instant,
-    /// When a login last succeeded here. Tries are not limited soon after a success: if only some fail, as with a load
-    /// balancer, each one has a chance.
+    /// When a login last succeeded here. For `MEMORY` after a success, tries are not limited. The address may be a load
+    /// balancer at which only some connections fail, so any try could succeed.
     logged_in: Option<Instant>,
     /// The beginning of the current window, and the tries in it.
     window: Instant,

@@ -13,7 +13,8 @@ pub(super) struct Pollers {
     /// The client has connections that have to end at a failover.
     pub(super) is_watched: bool,
     pub(super) needs_votes: bool,
-    /// The client was dropped. Its leftover entries may still have to be removed from the master, so callers are still served.
+    /// The client was dropped. Callers are still served, because the client may need a connection to remove its reservations or
+    /// periods from the master.
     pub(super) is_closed: bool,
     /// The pollers that run, and when each asks next.
     running: BTreeMap<Poller, Instant>,

@@ -20,7 +20,7 @@ pub struct MasterReport {
     pub down_after: Option<Duration>,
     /// How many sentinels watch this master, including this one. `None` if the sentinel does not tell.
     pub sentinels: Option<u64>,
-    /// When the sentinel answered, and for how long it had named this master by then, at least.
+    /// The time of the answer, and a lower bound for how long the sentinel had regarded this server as the master by then.
     pub named_for: (Instant, Duration),
     /// When the sentinel was asked.
     pub asked: Instant,

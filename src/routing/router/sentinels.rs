@@ -1,8 +1,9 @@
 //! Which master the sentinels name, and which sentinel to ask when.
 //!
-//! The client follows one sentinel. It turns to the next if that one fails, sees no majority of the others, or has not heard of
-//! the latest failover. A search for the master fails when this has happened to all of them. For locks with `reconnect`, each
-//! sentinel has its own poller, and [`SentinelVotes`] counts their votes.
+//! The client follows one sentinel: it takes the master's address from that sentinel's answers. It turns to the next if that
+//! one fails, sees no majority of the others, or has not heard of the latest failover. A search for the master fails when this
+//! has happened to all of them. For locks with `reconnect`, each sentinel has its own poller, and [`SentinelVotes`] counts
+//! their votes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -42,14 +43,15 @@ pub struct SentinelRoutes {
     name: String,
     label: String,
     count: usize,
-    /// Whether a sentinel is believed that does not see a majority of the others.
+    /// Whether the client also accepts the answer of a sentinel that sees no majority (`sentinel_majority=ignored`).
     accepts_minority: bool,
     /// The index of the sentinel that the client follows. `epoch` is that of the latest report that it has followed; a report
     /// with a lower one is outdated.
     followed: usize,
     epoch: u64,
     master: Option<Master>,
-    /// The useless replies since the last good one, by the index of their sentinel.
+    /// The replies since the last usable one, by the index of their sentinel: errors, and answers that know no master, are
+    /// outdated, or lack a majority. The search ends when every sentinel has an entry.
     misses: BTreeMap<usize, SentinelReply>,
     /// Why the latest search has failed; `None` after a success. `searched` says when the latest search ended, in either way.
     failure: Option<Error>,
@@ -75,7 +77,7 @@ struct Master {
     /// When a sentinel first reported a new run id at this location, which means that another process has taken the master's
     /// name.
     replaced: Option<Instant>,
-    /// What DNS has last said about the other host names that sentinels report.
+    /// The latest DNS answers for host names other than the one in `report`. Sentinels may name one master in different ways.
     aliases: BTreeMap<String, Found<Address>>,
 }
 
@@ -107,7 +109,7 @@ impl SentinelRoutes {
         self.requested = Some(now);
         let route = match (&self.failure, &self.master) {
             (Some(error), _) => {
-                // Later callers do not get a TLS error, because they may have new certificates.
+                // Do not reuse a TLS error for later callers. They may have new certificates, so they start a new search.
                 let is_recent = error.status() != Status::Tls
                     && self.searched.is_some_and(|at| now < at + RETRY);
                 if request.has_news || is_recent {
@@ -134,8 +136,8 @@ impl SentinelRoutes {
         Ok(None)
     }
 
-    /// Whether enough sentinels vouch for the master for a lock with `reconnect`. Fails if the request has waited for that too
-    /// long.
+    /// Whether enough sentinels have recently named this master, as a lock with `reconnect` requires. Fails if the request has
+    /// waited for that too long.
     fn has_majority(&mut self, request: &mut Request, now: Instant) -> Result<bool> {
         self.has_reservations = true;
         self.pollers.needs_votes |= self.counts_majority();
@@ -192,8 +194,8 @@ impl SentinelRoutes {
                 if self.believes(&report) && report.epoch >= self.epoch =>
             {
                 self.misses.clear();
-                // Follow this sentinel if the followed one has brought no news for a while. Its poller may hang in the system's
-                // resolver, and would never report a failure.
+                // Follow this sentinel if the followed one has brought no news for a while. The poller of the followed one may
+                // hang in a DNS look-up, and would never report a failure.
                 let is_overdue = self.searched.is_some_and(|at| at + FRESH <= now);
                 let is_followed = index == self.followed
                     || report.epoch > self.epoch
@@ -235,8 +237,8 @@ impl SentinelRoutes {
         outcome
     }
 
-    /// The time until the next question after a useless reply. That time is longer while no caller waits and no connection is
-    /// left.
+    /// The time until the next question after a sentinel has given no usable answer. The time is longer while no caller waits
+    /// and no connection is left.
     fn retry(&self, now: Instant) -> Duration {
         let has_ended_connections = self.is_cut_off || self.lapse().is_some_and(|at| at <= now);
         let has_caller = self.requested.is_some_and(|at| now < at + FRESH);
@@ -368,7 +370,7 @@ impl SentinelRoutes {
     ) -> Result<bool> {
         let JudgedReport { report, poller, is_followed } = judged;
         self.unresolved -= usize::from(is_followed);
-        // A later report may have come during the look-up.
+        // A newer report may have come during the DNS look-up. This older one must not replace it.
         let is_current = self.believes(&report) && report.epoch == self.epoch;
         let is_overtaken = self.master.as_ref().is_some_and(|master| {
             master.report.epoch == report.epoch && master.report.asked > report.asked
@@ -465,17 +467,18 @@ impl SentinelRoutes {
         self.has_reservations && self.vouched_until(now).is_none_or(|end| now < end)
     }
 
-    /// Whether reservations need a majority of the sentinels. If not, the client believes one that sees a majority.
+    /// Whether reservations need a majority of the sentinels. If not, the answer of a single sentinel decides.
     pub(crate) fn counts_majority(&self) -> bool {
         self.votes.majority().is_some()
     }
 
-    /// Whether the client has reservations, and its URL names too few sentinels for the majority that it asks for.
+    /// Whether locks with `reconnect` have to rely on a single sentinel only because the URL lists too few to count a majority.
     pub(in crate::routing) fn has_too_few(&self) -> bool {
         self.has_reservations && !self.pollers.needs_votes && !self.accepts_minority
     }
 
-    /// For how long after a failover a client that believes one sentinel may still renew a reservation at the old master.
+    /// For how long after a failover a client that relies on a single sentinel's answer may still renew a reservation at the
+    /// old master.
     pub(in crate::routing) fn overlap_by_one(&self) -> Duration {
         self.trust() + NOTICES_LATE + VOUCHES_FOR
     }

@@ -52,9 +52,11 @@ impl SlotMap {
         }
     }
 
-    /// Chooses a few slots of the node at this address. A client reads the master key of each to learn how long the node has
-    /// been a master, so that a lock in another slot need not pause again. All clients have to choose the same slots, and most
-    /// should stay after a resharding. So these are the multiples of the highest powers of two, and the node's last slot, which
+    /// Chooses a few slots of the node at this address. A key in each of them records how long the node has been a master.
+    /// Without these shared keys, the first lock in every other slot would start the pause again.
+    ///
+    /// All clients have to choose the same slots, and the choice should change little when slots move between nodes. So this
+    /// takes the slot numbers that are divisible by the highest powers of two. It also takes the node's last slot, which
     /// earlier versions of the library use.
     pub(in crate::routing) fn anchors(&self, address: &Address) -> Vec<u16> {
         let own: Vec<_> =

@@ -181,8 +181,8 @@ impl<C> Router<C> {
         }
     }
 
-    /// Whether an open connection to this address leads to the server: in a cluster to the master of the slot, or to any
-    /// master without a slot. `None` if that is not known, or if the connection may still serve other slots.
+    /// Whether an open connection to this address still leads to the right server. In a cluster that is the master of `slot`,
+    /// or any master if `slot` is `None`. `None` if that is not known, or if the connection may still serve other slots.
     pub fn leads_to(&self, slot: Option<u16>, address: &Address, now: Instant) -> Option<bool> {
         match &self.routes {
             Routes::Single(location, _) if !location.needs_lookup() => Some(true),
@@ -194,15 +194,16 @@ impl<C> Router<C> {
         }
     }
 
-    /// Notes a failure that a failover in a cluster would explain, so that the slot map is refreshed. The node in doubt is the
-    /// one at `address`, or without an address the master of the slot.
+    /// Notes a failure that a failover in a cluster would explain, so that the slot map is refreshed. The node that has failed
+    /// is the one at `address`. If `address` is `None`, it is the master of `slot`.
     pub fn doubt(&mut self, slot: Option<u16>, address: Option<&Address>, now: Instant) {
         if let Routes::Cluster(cluster) = &mut self.routes {
             cluster.doubt(slot, address, now);
         }
     }
 
-    /// Whether a lock with reservations may join on an open connection. If not, it has to make a [`request`](Self::request).
+    /// Whether a lock with `reconnect` may use a connection that is already open. That needs a cluster's node timeout, or
+    /// recent answers of the sentinels. If not, the lock has to make a [`request`](Self::request), which waits for them.
     pub fn allows_reservations(&self, now: Instant) -> bool {
         match &self.routes {
             Routes::Single(..) => true,
@@ -211,7 +212,7 @@ impl<C> Router<C> {
         }
     }
 
-    /// The latest error in the search that is running.
+    /// The latest error of a sentinel or cluster node in the running search for the master.
     pub fn trouble(&self) -> Option<&Error> {
         match &self.routes {
             Routes::Single(..) => None,

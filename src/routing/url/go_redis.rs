@@ -1,5 +1,5 @@
-//! Reads the URLs of go-redis: its parameters, and its URLs of sentinels and clusters. These look like the URL of one
-//! server, with the others as parameters.
+//! Reads the URLs of go-redis: its parameters, and its URLs of sentinels and clusters. These look like the URL of one server,
+//! and name the further hosts in parameters.
 //!
 //! `redis[s]://[login]host[:port][/db]?master_name=…&addr=host:port…` names sentinels. The login before the host is
 //! that of the sentinels, and the parameters have the login of the master. Without `master_name`, the URL names nodes
@@ -118,7 +118,7 @@ struct GoRedisParameters<'a> {
     password: Option<&'a str>,
     db: Option<&'a str>,
     others: Vec<String>,
-    /// The whole parameter `protocol`.
+    /// The parameter `protocol` with its name, such as `protocol=2`.
     protocol: Option<&'a str>,
     /// A parameter that go-redis does not have for sentinels or clusters. That is no error yet, because the URL may be that of
     /// one server.

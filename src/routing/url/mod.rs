@@ -1,9 +1,10 @@
 //! Reads URLs. Start with `scheme`, then `server`. The readers for several servers are built on the one for one server.
 //!
 //! A new parameter belongs into the file that reads its part: `server` (`read_query`), `tls` (`KNOWN`), or `sentinels`
-//! (`read_settings`). `parameters` reads those of all URLs, and lists the names of the others.
-//! `go_redis` (`read`) has the spellings of go-redis. Clusters have no parameters of their own. Add a URL to the tests below, and
-//! describe the parameter in `docs/connecting.md`. Add a secret one to `FIELDS` in `src/bin/portalock/secret.rs`, or the command shows it.
+//! (`read_settings`). `parameters` reads the parameters that every kind of URL can have. It also has to list the name of each
+//! other parameter that is not about TLS, or it refuses that name. `go_redis` (`read`) has the spellings of go-redis. Clusters
+//! have no parameters of their own. Add a URL to the tests below, and describe the parameter in `docs/connecting.md`. Add a
+//! secret one to `FIELDS` in `src/bin/portalock/secret.rs`, or the command shows it.
 
 mod cluster;
 mod error;
@@ -107,8 +108,8 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     parameters.set_login(&mut login, kind)?;
     target.login().set(login);
     target.access.is_fixed = is_fixed;
-    // If the URL has both, the longer time counts. A longer `reservation_time` protects holders whose URL does not have
-    // `max_pause` yet.
+    // If the URL has both `reservation_time` and `max_pause`, the longer time counts. A longer `reservation_time` protects
+    // holders whose URL does not have `max_pause` yet.
     let least = parameters.time_of_pause("reservation_time")?.max(max_pause);
     target.reservation_times.set_least(least.unwrap_or_default());
     target.access.reservation_time = target.least_reservation_time();

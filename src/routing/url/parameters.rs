@@ -58,7 +58,8 @@ const OF_ONE_KIND: [&str; 10] = [
 pub(super) struct Parameters(BTreeMap<String, String>);
 
 impl Parameters {
-    /// Removes the options and the parameters in `login` from the part after the scheme, and returns the rest.
+    /// Takes the client options, and the parameters that `login` names, out of `rest`, which is the URL after its scheme.
+    /// Returns the remaining URL and the values that were taken.
     pub(super) fn take(rest: &str, login: &[&str]) -> Result<(String, Self)> {
         if rest.contains('#') {
             return Err(invalid(

@@ -20,7 +20,8 @@ struct Settings<'a> {
     accepts_minority: bool,
     /// Only the connection to the master uses TLS.
     plain: bool,
-    /// The whole parameter `protocol`, or nothing. It is for the sentinels and the master.
+    /// The parameter `protocol` with its name, such as `protocol=2`, or an empty text. It applies to the sentinels and the
+    /// master.
     protocol: &'a str,
 }
 

@@ -14,7 +14,7 @@ const NOT_IN_PARAMETER: &AsciiSet = &CONTROLS.add(b' ').add(b'&').add(b'#').add(
 /// The login of a unix socket becomes parameters.
 ///
 /// # Errors
-/// `Invalid`: the text is longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES), has more than one reading, or is a connection string.
+/// `Invalid`: the text is longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES), is ambiguous, or is a connection string.
 pub fn normalize_url(text: &str) -> Result<String> {
     check_length("the URL", text)?;
     let url = unquoted(text)?;
@@ -59,7 +59,8 @@ fn trimmed(text: &str) -> &str {
         .trim_end_matches(|c| is_blank(c) && !(keeps_spaces && c == ' '))
 }
 
-/// Whether the text is like `host:port,password=…`. With an `@` in the password, that would be a valid URL.
+/// Whether the text is like `host:port,password=…`. Such a connection string has to be refused: with an `@` in the password, it
+/// would parse as a URL whose host is the end of the password.
 fn is_connection_string(url: &str) -> bool {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let mut parts = authority(rest).split([',', ';', '&']);
