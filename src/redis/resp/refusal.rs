@@ -38,6 +38,9 @@ pub(crate) enum Reason {
     ForbiddenInScript(Lacks),
     UnknownCommand,
     UnknownSubcommand,
+    /// The error calls the command unknown, but its code is not `ERR`, so a proxy may have made it up for a passing fault. That is
+    /// enough to try another command, but not to go without a key check.
+    PerhapsUnknown,
     /// The server knows `ACL DRYRUN`, but not the command that it is asked to try.
     CommandNotFound,
     /// The server knows the command, but not one of its options.
@@ -227,13 +230,17 @@ fn classify(code: &str, words: &str) -> Reason {
         // Some errors name the command in between, as in "Unknown PUBSUB subcommand".
         _ if lower.starts_with("unknown ") && lower.contains("command") => {
             let is_subcommand = !lower.starts_with("unknown command") && has(&["subcommand"]);
-            if is_subcommand { UnknownSubcommand } else { UnknownCommand }
+            match code {
+                "ERR" if is_subcommand => UnknownSubcommand,
+                "ERR" => UnknownCommand,
+                _ => PerhapsUnknown,
+            }
         }
         _ if lower.starts_with("command ") && has(&["not found"]) => CommandNotFound,
-        _ if begins(&["AUTH ", "Client sent AUTH", "invalid password"]) => WrongPassword,
-        _ if begins(&["wrong number of arguments for 'auth'"]) => WrongPassword,
-        _ if begins(&["DB index is out of range", "invalid DB index"]) => NoSuchDatabase,
-        _ if begins(&["SELECT is not allowed"]) => NoSuchDatabase,
+        "ERR" if begins(&["AUTH ", "Client sent AUTH", "invalid password"]) => WrongPassword,
+        "ERR" if begins(&["wrong number of arguments for 'auth'"]) => WrongPassword,
+        "ERR" if begins(&["DB index is out of range", "invalid DB index"]) => NoSuchDatabase,
+        "ERR" if begins(&["SELECT is not allowed"]) => NoSuchDatabase,
         _ if begins(&["max number of clients"]) => TooManyClients,
         _ if words == "syntax error" => Syntax,
         _ if has(&["cluster support disabled"]) => NoCluster,
@@ -282,7 +289,7 @@ impl Reason {
 
     /// Whether the server does not know the command or its subcommand.
     pub(super) fn is_unknown(self) -> bool {
-        matches!(self, Self::UnknownCommand | Self::UnknownSubcommand)
+        matches!(self, Self::UnknownCommand | Self::UnknownSubcommand | Self::PerhapsUnknown)
     }
 
     /// Whether this refusal proves that the node is the master of the key's slot. A node gives these errors only after it has

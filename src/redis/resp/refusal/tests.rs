@@ -63,6 +63,7 @@ const ERRORS: &[(Reason, Status, &[&str])] = &[
         "ERR Unknown subcommand or wrong number of arguments for 'SHARDNUMSUB'. Try PUBSUB HELP.",
         "ERR unknown subcommand 'SHARDNUMSUB'. Try PUBSUB HELP.",
     ]),
+    (PerhapsUnknown, Status::Server, &["PROXYERR unknown command 'EXISTS'"]),
     (CommandNotFound, Status::Server, &["ERR Command 'CLIENT' not found"]),
     (Syntax, Status::Server, &["ERR syntax error"]),
     (UnknownScript, Status::Server, &["NOSCRIPT No matching script. Please use EVAL.", "NOSCRIPT No matching script."]),
