@@ -58,11 +58,11 @@ pub struct pl_log_handler {
     pub drop: Option<extern "C" fn(context: *mut c_void)>,
 }
 
-type Call = extern "C" fn(*mut c_void, pl_log_level, *const c_char);
+type LogFunction = extern "C" fn(*mut c_void, pl_log_level, *const c_char);
 
 struct Handler {
     context: Context,
-    call: Call,
+    call: LogFunction,
 }
 
 impl Handler {

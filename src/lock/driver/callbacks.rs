@@ -13,19 +13,19 @@ use crate::base::mutex::lock;
 use crate::runtime::{await_dispatch, dispatch, prepare_dispatch};
 
 /// A function that is called on the dispatch thread.
-pub type Call<A> = Box<dyn FnMut(&A) + Send>;
+pub type Closure<A> = Box<dyn FnMut(&A) + Send>;
 /// Called when a lock is lost.
-pub type LostCallback = Call<Loss>;
+pub type LostCallback = Closure<Loss>;
 /// Called when a started acquire has ended.
-pub type AcquiredCallback = Call<Result<()>>;
+pub type AcquiredCallback = Closure<Result<()>>;
 
 pub(crate) struct Callback<A> {
-    call: Mutex<Call<A>>,
+    call: Mutex<Closure<A>>,
     retired: AtomicBool,
 }
 
 impl<A> Callback<A> {
-    fn new(call: Call<A>) -> Arc<Self> {
+    fn new(call: Closure<A>) -> Arc<Self> {
         Arc::new(Self { call: Mutex::new(call), retired: AtomicBool::new(false) })
     }
 
@@ -57,7 +57,7 @@ impl<A> Default for CallbackSlot<A> {
 impl<A: Send + 'static> CallbackSlot<A> {
     /// Replaces the callback, and waits until the old one has returned. It is never called again. If a callback itself calls this
     /// function, the old one can still be running afterwards.
-    pub(crate) fn set(&self, call: Option<Call<A>>) {
+    pub(crate) fn set(&self, call: Option<Closure<A>>) {
         self.replace(call.map(Callback::new).into_iter().collect()).wait();
     }
 
@@ -73,7 +73,7 @@ impl<A: Send + 'static> CallbackSlot<A> {
     }
 
     /// Adds a callback for the result of one acquire. The caller runs it, and then removes it.
-    pub(crate) fn add(&self, call: Call<A>) -> Arc<Callback<A>> {
+    pub(crate) fn add(&self, call: Closure<A>) -> Arc<Callback<A>> {
         let new = Callback::new(call);
         lock(&self.current).push(new.clone());
         new
