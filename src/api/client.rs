@@ -265,7 +265,8 @@ impl Client {
         self.converse_via(via, None, timeout, talk)
     }
 
-    /// Runs `talk` with retries after redirects and refused logins. `via` gets the deadline, and chooses the connection.
+    /// Runs `talk`, an exchange of commands and replies, on a blocking connection. Runs it again after a cluster's redirect or a
+    /// refused login, within `timeout`. `via` is given the end of that timeout, and says which connection to use.
     pub(crate) fn converse_via<'a, T>(
         &self,
         via: impl FnOnce(Instant) -> Via<'a>,

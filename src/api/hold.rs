@@ -48,8 +48,8 @@ impl Lock {
     pub async fn hold_mode_async(&self, mode: Mode, wait: Wait) -> Result<Hold<'_>> {
         self.check_process()?;
         let (id, end) = start_async(self.core.clone(), mode, wait)?;
-        // If this future is dropped, `end` is dropped first and cancels the acquire. Then `unseen` releases a grant that came
-        // before.
+        // If the program drops this future, it never gets a `Hold` to release. `end` is then dropped first, and cancels the
+        // acquire. If the lock was granted already, dropping `unseen` releases it.
         let unseen = Unseen { lock: self, id };
         end.await?;
         std::mem::forget(unseen);
@@ -143,7 +143,8 @@ impl<'a> Hold<'a> {
     }
 
     pub(crate) fn begin_release_unused(&self) -> Operation {
-        // C can pass the number of a hold that it has released already. That hold's job may have run, so its period must stay.
+        // Through the C API, this can be called for a hold that was released already. The program may have done its work under
+        // that hold, so the period of `hold_at_least` must not be removed.
         match self.verify(Duration::ZERO) {
             Err(error) if error.status() == Status::NotHeld => Err(error).into(),
             _ => self.lock.begin_end_unused(Some(self.id)),

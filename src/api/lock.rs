@@ -115,8 +115,8 @@ impl Lock {
         Ok(())
     }
 
-    /// Closes a lock whose job has not started, and gives its period back. A cancel and a release would not do: the grant could
-    /// arrive after the release.
+    /// Closes a lock whose protected work has not started, and ends the period of its grant, so that others need not wait.
+    /// Cancelling the acquire and then releasing would not do: the grant could arrive after the release.
     pub(crate) fn close_unused(&self) {
         self.close_by(|| self.end_unused(None));
     }

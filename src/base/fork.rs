@@ -43,7 +43,8 @@ extern "C" fn in_parent() {
 /// sockets open.
 extern "C" fn in_child() {
     GENERATION.fetch_add(1, Ordering::Relaxed);
-    // SAFETY: as above; the thread that forked is the one that continues in the child.
+    // SAFETY: only the thread that holds the mutex of `SOCKETS` uses this cell. The thread that forked has locked it in
+    // `before_fork`, and is the one that continues in the child.
     let sockets = unsafe { (*FORKING.0.get()).take() };
     let Some(mut sockets) = sockets else {
         return;

@@ -1,6 +1,6 @@
-//! Removes stale entries from collections that are not told when an entry goes stale. A collection is searched only when it is
-//! full, and then gets room for as many entries again. Without that room, one that stays almost full would be searched at each
-//! insertion.
+//! Removes stale entries from collections that are not told when an entry goes stale. A collection is cleaned only when it has
+//! reached its capacity. The capacity is then made at least twice the number of remaining entries. Otherwise a collection that
+//! stays almost full would be searched at each insertion.
 
 use std::collections::HashMap;
 use std::hash::Hash;

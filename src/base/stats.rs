@@ -33,7 +33,8 @@ const BOUNDS_US: [u64; 16] = [
 ];
 /// The significant digits of the histogram. With two digits, percentiles are accurate to 1 %.
 const DIGITS: u8 = 2;
-/// The lowest percentage that the histogram is asked for; `Waits::percentile` says why it is not 0.
+/// The lowest percentile that the histogram is asked for. For exactly 0 it would return the lower end of its first bucket,
+/// instead of a measured wait.
 const LEAST_PERCENT: f64 = 1e-9;
 
 /// The names of the statistics, in the order of [`Stats::numbers`] and of the `PL_STAT_…` constants.
@@ -242,8 +243,8 @@ impl Counters {
         self.begun.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Undoes `begins` for a thread that has waited for its turn at a lock object. Its acquire calls `begins` again, so the
-    /// thread would count twice.
+    /// Takes back one count of `begins`. A thread that waits for another thread to finish with a lock object is already counted
+    /// as an acquire. When its own acquire starts, that calls `begins` again, so without this the thread would count twice.
     pub(crate) fn begins_later(&self) {
         self.begun.fetch_sub(1, Ordering::Relaxed);
     }

@@ -9,7 +9,8 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// Counts the new connections that a larger pool would have saved.
 #[derive(Default)]
 pub(super) struct Churn {
-    /// When `closed` and `replaced` start again from zero.
+    /// The end of the time span in which `closed` and `replaced` are counted. The first connection that a full pool closes after
+    /// it starts both from zero.
     window_ends: Option<Instant>,
     closed: u32,
     replaced: u32,
@@ -25,7 +26,8 @@ impl Churn {
         self.closed += 1;
     }
 
-    /// Notes a new connection. Returns `true` only the first time that the pool proves too small.
+    /// Notes a new connection. The pool is too small if `TOO_MANY` new connections within `WINDOW` only replace ones that it
+    /// closed because it was full. Returns `true` the first time that this happens, so that the user is told once.
     pub(super) fn note_opened(&mut self, now: Instant) -> bool {
         if self.is_reported || !self.is_counting(now) || self.replaced == self.closed {
             return false;

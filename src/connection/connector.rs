@@ -23,8 +23,9 @@ const LOOKUP_PATIENCE: Duration = Duration::from_secs(60);
 /// If a call is cancelled after the server was silent for this long, that counts as a failure of the address. Some programs
 /// cancel every slow query before its timeout, and would otherwise keep asking a dead address.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(500);
-/// A check for a new master may take the session timeout divided by this. After a lost packet there must be time left for another
-/// check, and for the holder's return.
+/// When a server refuses to renew a reservation, the client may check whether the URL leads to a new master. The time limit of
+/// that check is the session timeout divided by this. If a packet is lost, that leaves time for another check, and for the
+/// holder's return.
 const PATIENCE_PART: u32 = 4;
 
 /// Which connection carries the commands, and how much time they have.
@@ -86,7 +87,7 @@ impl Connector {
             return outcome;
         }
         let addresses = self.addresses(slot, via)?;
-        // The look-up may have confirmed the address of a pooled connection.
+        // Try the pool of idle connections after the look-up, which may have shown that one of them leads to the master.
         if let Some(outcome) = self.run_pooled(slot, via, talk, &mut has_tried) {
             return outcome;
         }
@@ -135,8 +136,8 @@ impl Connector {
         outcome
     }
 
-    /// Whether the URL is known to lead to another master than `master`. Starts a check in the background if one is due.
-    /// `src/connection/session/master_check.rs` says when that is, and what the result proves.
+    /// Whether the URL is known to lead to another master by now than `master`, which refuses to renew reservations for lack of
+    /// replicas. If a check is due, starts it in the background: it opens a new connection and compares the replication ids.
     pub(crate) fn is_replaced(
         &self,
         master: &RefusingMaster<'_>,

@@ -44,7 +44,8 @@ struct Readings {
 /// What one call remembers of its refused logins.
 pub(crate) struct LoginRetry {
     revision: u32,
-    /// When the server first refused the login, and the number of the request in `Readings` that the call waits for, if any.
+    /// When the server first refused the login. After a refusal, the call asks for the password and TLS files to be read again,
+    /// if there are any. The second value is the number of that request (see `Readings`), until it is done.
     refused: Option<(Instant, Option<u64>)>,
     /// Whether the call is a former leader's campaign to be elected again.
     pub(crate) follows_term: bool,

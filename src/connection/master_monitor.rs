@@ -139,7 +139,8 @@ impl Task for MasterMonitor {
     fn poll(&self) {
         lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(None));
         let why = "no sentinel has confirmed the master for too long: there may be a new one";
-        // A sentinel may have answered since the alarm was set.
+        // A sentinel may have confirmed the master since the alarm was set. Then the connections stay, except that those with
+        // reservations end if the sentinels' votes have expired.
         if self.read(SentinelRoutes::lapse).is_some_and(|at| at > Instant::now()) {
             if self.vouched_until().is_some_and(|end| end <= Instant::now()) {
                 self.abort(Connection::is_reserving, why);

@@ -5,9 +5,11 @@
 
 use std::time::Duration;
 
-/// The least time between two trial connections. Once a connection has proved stale, the next trial may follow at once.
+/// The least time between two trial connections, which are opened only to test whether the network has silently dropped an older
+/// connection. Once a test has shown such a drop, the next trial may follow at once.
 const TRIAL_SPACING: Duration = Duration::from_secs(5);
-/// The least time between two replacements of unused connections on suspicion. This limits the extra load on a slow server.
+/// If an attempt gives up before it is clear whether its connection was dropped, the older unused connections are replaced as a
+/// precaution. This is the least time between two such replacements, which add load if the server is merely slow.
 const SUSPICION_SPACING: Duration = Duration::from_secs(5);
 /// After a new connection has logged in, an older one still gets the duration of that login plus this margin for its reply.
 const MARGIN: Duration = Duration::from_millis(20);
@@ -15,10 +17,11 @@ const MARGIN: Duration = Duration::from_millis(20);
 /// What the connections of a client have shown of the path to one address.
 #[derive(Default)]
 pub(super) struct NetworkPath {
-    /// The start of the latest successful login. A command that was sent earlier and still has no reply shows a stale connection.
+    /// When the latest successful login to this address began. If a command on an older connection was sent before that and still
+    /// has no reply, the server is not just slow: that connection counts as dropped by the network.
     overtaken_before: Duration,
-    /// A recent login. Its start becomes `overtaken_before` once the older connections have had time for their replies: see
-    /// `MARGIN`.
+    /// A recent login on a new connection. Older connections still get as long as that login took, plus `MARGIN`, for their
+    /// replies. Only then does the login's start become `overtaken_before`, by which a missing reply shows a stale connection.
     pending: Option<RecentLogin>,
     next_trial: Duration,
     next_suspicion: Duration,
@@ -33,7 +36,8 @@ struct RecentLogin {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Staleness {
     Stale,
-    /// The caller has to open a trial connection.
+    /// The caller has to open a new connection as a test. If that logs in while the old one still has no reply, the network has
+    /// dropped the old one, and the server is not just slow.
     NeedsTrial,
     Unknown,
 }
@@ -53,14 +57,16 @@ impl NetworkPath {
         }
     }
 
-    /// Judges a connection that sent a command at the uptime `asked`, and has received nothing since.
+    /// Decides whether a silent connection is stale: a connection that was opened later has logged in, so the server is not just
+    /// slow. The silent one sent a command at the uptime `asked`, and has received nothing since.
     pub(super) fn judge(&mut self, asked: Duration, now: Duration) -> Staleness {
         self.advance(now);
         if asked < self.overtaken_before {
             (self.stale_before, self.next_trial) = (self.stale_before.max(asked), now);
             return Staleness::Stale;
         }
-        // A login that began before the command proves nothing. Drop it, so that a trial's login can take its place.
+        // Only a login that began after the unanswered command can show that this connection is stale. If a new test connection
+        // is allowed, forget an earlier login: only one is tracked, and it would hold up the test.
         self.pending.take_if(|login| login.begun <= asked && self.next_trial <= now);
         if now < self.next_trial || self.pending.is_some() {
             return Staleness::Unknown;
@@ -69,8 +75,10 @@ impl NetworkPath {
         Staleness::NeedsTrial
     }
 
-    /// Notes that an attempt gave up before it was known whether its connection is stale. The next attempt may be just as short,
-    /// so it must not take a connection that was already unused at the uptime `asked`.
+    /// Notes that an attempt gave up on a silent connection before it was known whether the network had dropped it. The next
+    /// attempt may have just as little time to find that out. So all idle connections that were last used before `asked`, when
+    /// the unanswered command was sent, count as dropped. To spare a server that is merely slow, this acts at most once in
+    /// `SUSPICION_SPACING`.
     pub(super) fn suspect(&mut self, asked: Duration, now: Duration) {
         if self.next_suspicion <= now {
             self.stale_before = self.stale_before.max(asked);

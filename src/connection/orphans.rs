@@ -37,7 +37,7 @@ const THREADS: usize = 4;
 /// The entries that a client has to remove. Each server has a queue, so that a stalled one does not hold up the others.
 pub(crate) struct Orphans {
     connector: Connector,
-    /// `None` where no thread runs or is about to start.
+    /// One queue of removals for each thread that runs or is about to start. Unused places are `None`.
     queues: Mutex<[Option<Queue>; THREADS]>,
 }
 
@@ -183,7 +183,8 @@ impl Removal {
     }
 }
 
-/// The outer error is that of the connection, the inner one the refusal of this removal.
+/// Waits for the reply to the removal of an entry. The outer `Result` is an error if the connection fails, and the inner one if
+/// the server refuses the removal.
 fn await_removal(blocking: &mut BlockingConnection) -> Result<Result<()>> {
     loop {
         if let Frame::Answer(Answer::Unreserved(_, outcome)) =

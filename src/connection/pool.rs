@@ -40,8 +40,8 @@ pub(crate) struct Pool {
     /// Ends connections to servers that are no longer the master. Only with sentinels.
     monitor: Option<Arc<MasterMonitor>>,
     credentials: Arc<Credentials>,
-    /// In a pool from [`sharing`](Self::sharing): the client's main pool, which owns the target, the credentials and the
-    /// counters.
+    /// Set if this pool was derived from the client's main pool so that its locks share connections ([`sharing`](Self::sharing)).
+    /// It keeps alive that main pool, which owns the target, the credentials and the counters.
     origin: Option<Arc<Pool>>,
     orphans: Arc<Orphans>,
     list_caches: Arc<ListCaches>,
@@ -112,7 +112,7 @@ impl Pool {
         &self.target
     }
 
-    /// The process that created the pool.
+    /// Identifies the process that created the pool, so that a forked child can tell that the pool is not its own.
     pub(crate) fn generation(&self) -> Generation {
         self.generation
     }

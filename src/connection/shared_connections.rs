@@ -64,8 +64,8 @@ impl SharedConnections {
         let may_use = |other: &HoldKind| match kind {
             None => true,
             Some(own) if own.usage == Usage::Plain => own == *other,
-            // A lock with a reservation may use any connection for reservations: the sentinels can change its timeouts, and it
-            // returns with `Usage::Returning`.
+            // A lock with `reconnect` can move to any connection for such locks, so check them all. Its timeouts can change with
+            // the sentinels' settings, and a holder that returns uses a connection with `Usage::Returning`.
             Some(_) => other.usage != Usage::Plain,
         };
         let connections = lock(&self.0).clone();

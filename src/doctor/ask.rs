@@ -316,7 +316,7 @@ fn dry_run(
 ) -> Result<Permission> {
     let words: Vec<_> = ["ACL", "DRYRUN", user].iter().chain(command).copied().collect();
     Ok(match question(connection, &words)? {
-        // A refusal of the dry run itself says nothing about the command in it.
+        // The server has refused `ACL DRYRUN` itself, so it is unknown whether the user may run `command`.
         Reply::Refused(refusal) if refusal.reason != Reason::CommandNotFound => Permission::Unknown,
         reply => Permission::of(&reply),
     })

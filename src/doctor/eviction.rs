@@ -14,7 +14,8 @@ pub(super) struct Policy<'a> {
 }
 
 impl<'a> Policy<'a> {
-    /// Reads the settings, or else the answer to `INFO memory`. Many providers hide `CONFIG`.
+    /// Reads the policy from the reply to `CONFIG GET`, or else from that to `INFO memory`, because many providers do not allow
+    /// `CONFIG`.
     pub(super) fn of(config: &'a Reading, memory: &'a Map) -> Option<Self> {
         let read = |map: &'a Map, key| {
             Some(Self { name: map.get(key)?, is_limited: number(map, "maxmemory")? > 0 })

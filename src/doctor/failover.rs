@@ -12,7 +12,8 @@ use crate::redis::resp::{Reply, SENTINELS_CHANNEL};
 use crate::redis::server::{BlockingConnection, DEMOTED_WITHIN};
 use crate::routing::Target;
 
-/// The default session timeout plus the default grace of `portalock run`. The library's defaults are shorter.
+/// How long a holder of `portalock run` needs to stop by default: a session timeout of 10 s plus a grace of 10 s. The advice for
+/// `reservation_time` covers at least this, since the library's defaults are shorter.
 const OF_COMMAND: Duration = Duration::from_secs(20);
 
 /// Whether the URL names one server, and neither sentinels nor a cluster.

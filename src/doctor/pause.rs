@@ -15,8 +15,8 @@ use crate::routing::Target;
 /// The default of both `--session-timeout` and `--grace` of `portalock run`.
 const OF_COMMAND: Duration = Duration::from_secs(10);
 
-/// The time of a failover if `down-after-milliseconds`, or `cluster-node-timeout`, is 5000. If failovers take longer, the
-/// doctor suggests that setting.
+/// How long a failover takes with sentinels whose `down-after-milliseconds` is 5000, and in a cluster whose
+/// `cluster-node-timeout` is 5000. If failovers take longer than this, the doctor advises setting that value to 5000.
 const QUICK_SENTINELS: Duration = Duration::from_secs(8);
 const QUICK_CLUSTER: Duration = Duration::from_millis(10_500);
 

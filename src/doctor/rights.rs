@@ -21,7 +21,7 @@ pub(crate) enum Right {
     Guard,
     /// In a cluster: to ask which node has a slot.
     Slots,
-    /// In a cluster: to ask whether the cluster is up.
+    /// The right to ask a node of a cluster whether the cluster is up.
     State,
 }
 

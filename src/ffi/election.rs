@@ -28,7 +28,7 @@ pub const PL_TERM_RESIGNED: pl_term_type = 3;
 /// The campaign has ended with an error, for example a timeout or a refused login.
 pub const PL_TERM_FAILED: pl_term_type = 4;
 
-/// The beginning or the end of a term, for a callback.
+/// What an election tells its callback: the candidate has become the leader, stops leading, or has failed.
 #[repr(C)]
 pub struct pl_term {
     /// What has happened.

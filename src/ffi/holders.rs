@@ -84,8 +84,9 @@ impl HolderList {
         Self { entries, _strings: strings }
     }
 
-    /// Makes a list of at most one holder, for `pl_list_locks` and `pl_leader_watch_next`. Unlike the probe functions,
-    /// these do not set `away` for an entry with `period_only`.
+    /// Makes a list of at most one holder, for `pl_list_locks` and `pl_leader_watch_next`. If only a former holder's
+    /// period keeps the lock (`period_only`), these two do not report that holder as `away`, although the probe
+    /// functions do.
     pub(super) fn of_one(mut holder: Option<Member>) -> Self {
         if let Some(Member { away, period: Some(period), .. }) = &mut holder {
             *away &= !period.is_alone;

@@ -26,8 +26,9 @@ pub(super) fn observe() {
     annotate(happens_after);
 }
 
-/// Calls [`publish`] now, and [`observe`] when the result is dropped. Use it in calls that wait for a grant or a
-/// callback.
+/// Tells the thread sanitizer that a blocking call synchronizes with other threads in both directions: calls
+/// [`publish`] at once, and [`observe`] when the result is dropped. Use it in calls that wait for a grant or a
+/// callback, or the sanitizer would report races that do not exist.
 #[must_use]
 pub(super) fn exchange() -> impl Drop {
     struct Exchange;

@@ -113,7 +113,8 @@ impl Answers {
         self.entries.retain(|entry| is_left(&entry.statement));
     }
 
-    /// Whether the server has said who got the ping, and who has an entry.
+    /// Whether the server's own replies for this ping are complete: the count of its receivers, and the list of the lock's
+    /// entries. Pongs may still be missing.
     pub(super) fn is_delivered(&self) -> bool {
         self.delivered_at.is_some()
     }
@@ -185,9 +186,9 @@ impl Answers {
         }
         let states: BTreeMap<_, _> = self.pongs.iter().map(|one| (one.id(), one.state())).collect();
         let is_away = |entry: &&Statement| match states.get(entry.id()) {
-            // A pong with the entry's id normally shows that its holder is connected. But on a shared connection, the next lock
-            // object with this name can reuse the id. So a waiter's pong does not show that the holder of a period is still
-            // there.
+            // A member with the entry's id has answered, so normally the entry's holder is not away. The exception is a period
+            // whose id answers as a waiter. On a shared connection, the next lock object with this name can reuse the id, so that
+            // answer does not show that the period's holder is still there.
             Some(state) => *state == State::Waiting && entry.is_period(),
             None => true,
         };
@@ -231,9 +232,9 @@ impl Answers {
     }
 }
 
-/// Merges the waiters in the line with the members of the lock channel, in the order in which they will get the lock. A waiter
-/// from the line comes after all members with a lower ticket, because it is called to a seat only by the last of them. Among
-/// the remaining members, it comes before the first waiter with a higher id.
+/// Merges the waiters in the line with the members of the lock channel, in the order in which they will get the lock. Members get
+/// it in the order of their ids. A waiter from the line comes after all members with a lower ticket, because only the last of
+/// those calls it to a seat. Among the members after that one, it comes before the first waiter with a higher id.
 fn in_order<'a>(members: Vec<&'a Statement>, line: Vec<&'a Statement>) -> Vec<&'a Statement> {
     // For each member, the lowest ticket among it and the members after it.
     let mut callers = vec![None; members.len()];

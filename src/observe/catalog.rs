@@ -8,7 +8,8 @@ use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{HolderId, Mode, Names, client_list};
 use crate::redis::resp::{Reason, Reply};
 
-/// A pattern for the helper channels that each lock has for its line, its readers and its writers.
+/// A pattern that matches three helper channels of every lock: those for its line, its readers and its writers. Their names end
+/// in the numbers 1 to 3, written with 32 hex digits.
 const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
 
 /// The search for keys ends after this many steps of 10,000 keys, so that a large database costs little.
@@ -34,8 +35,8 @@ pub(super) fn lock_channels(
     } else {
         ("CHANNELS", "+pubsub|channels")
     };
-    // The server stalls while it lists channels. So ask only for the helper channels, which are few for each lock, and let the
-    // caller match the user's pattern.
+    // The server stalls while it lists channels, so keep the list short. Ask only for the channels of lines, readers and writers,
+    // of which a lock has at most three. The caller then matches the lock names against the user's pattern.
     observer.ask(&["PUBSUB", command, BESIDE_LOCKS]);
     // Members of portalocker have no sharded channels, so they are no members in a cluster.
     if !in_cluster {

@@ -83,9 +83,10 @@ impl Client {
                 let inner = inner_locks(&whole, Some(shape)).into_iter().map(|(_, names)| names);
                 let plain = shape.holds_plain_with(0).then(|| whole.clone());
                 plan.pauses = observer.pauses_of(inner.chain(plain).collect())?;
-                // The name is that of the lock which all holders of a semaphore hold as readers. During a pause its readers may
-                // all still wait for a permit, and waiters must not be evicted. So during a pause, evict only if a slot may be
-                // held, or if the lock has a writer: then it is an ordinary lock that only has such a name.
+                // The name is that of a semaphore's size lock, which all holders of a permit hold as readers. During a new
+                // master's pause, these readers may all still be waiting for a permit, and waiters must not be evicted. So evict
+                // then only if a slot may be held, or if the lock has a writer: that shows an ordinary lock that is just named
+                // like a size lock.
                 let is_writer = |one: &Member| one.holder.mode == Some(Mode::Exclusive);
                 plan.may_be_held = plan.pauses.longest().is_none()
                     || observer.glance(&whole, shape)?.may_hold_slot
@@ -124,13 +125,13 @@ struct Plan {
     pauses: Pauses,
 }
 
-/// Another lock that the evicted holders may hold, such as a slot of their semaphore. An evicted holder releases it, but its
-/// period there would stay.
+/// Another lock that the evicted holders may hold, such as a slot of their semaphore. They release it themselves, but a period
+/// outlasts a release. So the eviction has to end their period at this lock too, or the lock would stay taken.
 struct Companion {
     names: Names,
-    /// Whether to end this lock's period even if it does not belong to a known evicted holder. This is set for the slots when
-    /// all holders of a semaphore are evicted, through the lock that they hold as readers. Readers share one period, so that
-    /// lock does not show all former holders.
+    /// Whether to end this lock's period whoever has begun it, and not only if that was one of the evicted holders. This is set
+    /// for a semaphore's slots when the eviction is aimed at its size lock, and so at all holders. They hold the size lock as
+    /// readers, and readers share one period, so the size lock does not name every holder that has left a period at a slot.
     is_for_all: bool,
 }
 
@@ -182,8 +183,8 @@ impl Observer<'_> {
                 now.period_holders()
                     .any(|one| (&one.id, one.since_ms) == (&holder.id, holder.since_ms))
             };
-            // Run a whole eviction at this other lock. Removing its period from the server is not enough, because the former
-            // holder stays subscribed to the lock channel until the period ends.
+            // The holder also has a period at this related lock of the semaphore, so evict it there too. Removing the period from
+            // the server is not enough: the former holder stays subscribed to the lock channel until the period ends.
             self.allow(timeout);
             let Evicted { holders, reaped, .. } =
                 match Eviction::begin(self, &companion.names, timeout).run(lasts) {

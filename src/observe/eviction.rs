@@ -24,7 +24,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const RELIST_AFTER: Duration = Duration::from_millis(200);
 /// A holder that has opened no witness is asked again after this time. It may have got a new password by then.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// After this time, a holder without a witness counts as unable to open one, and is disconnected if that is safe.
+/// How long an eviction waits for a holder to open its witness. After that, it ends the holder's own connection instead, unless
+/// that connection is shared or the holder has a reservation. `disconnect` has the details.
 const NO_WITNESS: Duration = Duration::from_secs(3);
 
 /// The result of [`evict`](crate::Client::evict).
@@ -72,9 +73,9 @@ impl Pending {
         self.witnessed_at.is_some()
     }
 
-    /// Whether to ask the holder to open a witness. It is asked again if it does not confirm the eviction after `CLIENT KILL`,
-    /// because it may have closed the witness itself at that moment. A holder on a shared connection is not asked again,
-    /// because the request could end a later hold on that connection.
+    /// Whether to ask the holder to open a witness. If the holder does not confirm the eviction after its witness was killed, it
+    /// is asked again: it may have closed the witness itself at that moment, and so not have noticed the kill. A holder on a
+    /// shared connection is not asked again, because the request could end a later hold on that connection.
     fn owes_a_witness(&self, now: Instant) -> bool {
         self.witnessed_at.is_none_or(|at| at + ASK_EVERY <= now && !self.is_shared)
     }
@@ -137,8 +138,9 @@ impl<'a, 'b> Eviction<'a, 'b> {
                     format!("a period remains: {error} (removing it needs {})", rule::END_PERIOD);
                 Error::new(error.status(), text)
             })?;
-            // Remove the period from the entries that the first ping has listed. If the server's key has vanished with the
-            // period, remove its expired reservations too, or their holders would still count as away.
+            // Update our copy of the entries, from the first ping: the period is gone. It may have been all that kept the
+            // server's key alive. If the key is gone too, also forget the expired reservations that were in it, or their holders
+            // would still count as away.
             let key = self.names.reservation_key(mode).to_string();
             let is_left = self.ask(&["EXISTS", &key], "+exists")? != Reply::Number(0);
             self.observer.pings.retain_entries(self.first, |entry| {
@@ -171,8 +173,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         {
             return Ok(true);
         }
-        // The time in which the absent holders could return is over, so a new ping shows all that have returned. Count entries
-        // as well as pongs, because a holder may be away again.
+        // The holders that were away have had all their time to return, so those that did will answer a new ping. Look at the
+        // entries on the server too, because a holder may have returned and lost its connection again.
         let Some(ping) = self.hear_everybody()? else { return Ok(true) };
         let latest = self.observer.pings.answers(ping);
         latest.check_entries()?;
@@ -326,7 +328,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
     /// Stops waiting for the holders that have left the lock channel. A holder that still has a reservation is not counted as
     /// having left, because it may return.
     fn forget_leavers(&mut self) -> Result<()> {
-        // Check the holders' presence channels. A holder whose hold ends while its witness is open never confirms the eviction.
+        // Find out from their presence channels which holders have left. A hold may end by itself during the eviction. Its holder
+        // then sends no confirmation, and the eviction would wait for one in vain.
         let ids: Vec<_> = self.pending.keys().copied().collect();
         let presence: Vec<_> = ids.iter().map(|id| self.names.token_channel(*id)).collect();
         if presence.is_empty() {

@@ -1,5 +1,5 @@
-//! Finds out whether a name stands for a lock, a semaphore or places. That needs questions about every inner lock that the name
-//! could have, so callers that know the shape skip it.
+//! Finds the shape of a name: whether it stands for a lock, a semaphore, or the places of a job whose concurrency is limited.
+//! That means asking the server about every part that the name could have, so callers that know the shape skip this search.
 
 use super::ask::{Observer, if_allowed};
 use super::pause::PauseKeys;

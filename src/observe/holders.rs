@@ -118,8 +118,8 @@ impl Client {
         let slots = slots_under(&plain, places).map_err(Error::invalid)?;
         let snapshot = self.observe(&plain, timeout, |observer| {
             let locks = Vec::from_iter([&plain].into_iter().chain(&slots));
-            // First only count the members and read the entries, and then ping just the locks that have members. Most places
-            // are free or have only a period.
+            // First only count the members and read the entries, and then ping just the locks that have members. Most of the
+            // job's slots are free or have only a period, so nobody would answer a ping there.
             let counts = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Server)));
             let mut all = observer.ping_all(&counts, Duration::ZERO)?;
             let pings = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Channel)));
@@ -186,7 +186,8 @@ impl Observer<'_> {
         };
         let Snapshot { members, unclear, .. } = self.snapshot(plain, shape)?;
         let held = members.iter().filter(|member| member.holds()).count();
-        // If clients were silent, the wait for them has used up the timeout. Then report only the pause that is already known.
+        // Asking a semaphore's inner locks for their pauses takes another round trip. If clients were silent, the wait for them
+        // has used up the timeout. Then report only the pause of the lock with the name itself, which is known.
         let pauses =
             if unclear.is_some() { pause_keys.of_plain() } else { self.pauses(pause_keys, held)? };
         let total = Shape::greatest(sizes).map(Shape::slots);
@@ -242,7 +243,8 @@ pub(super) fn pings_of<'a>(plain: &'a Names, slots: &'a [Names]) -> Vec<(&'a Nam
         .collect()
 }
 
-/// Makes a snapshot from the answers to the pings of [`pings_of`], in that order.
+/// Works out who holds and who waits. `all` has the answers from the lock with the name itself, and then those from each slot, in
+/// the order of [`pings_of`].
 pub(super) fn snapshot_of(shape: Shape, all: &[Answers]) -> Result<Snapshot> {
     Snapshot::new(shape, &all[0], &Vec::from_iter((0..).zip(&all[1..])))
 }

@@ -105,9 +105,9 @@ struct InnerLocks {
 }
 
 impl InnerLocks {
-    /// Finds the shape of the name `plain`. An ordinary lock can be named like an inner lock, so the holders are checked too. A
-    /// lock that announces a semaphore's size never has a writer. Slot 0 of a limited job has the same holder as the lock
-    /// `plain`.
+    /// Finds out whether the name `plain` stands for a lock, a semaphore, or a job whose concurrency is limited. Channel names
+    /// alone do not prove that, because an ordinary lock can be named like a size lock or a slot. So the holders are checked too:
+    /// a real size lock is never held by a writer, and slot 0 of such a job has the same holder as the lock `plain`.
     fn shape(&self, plain: &str, asked: &BTreeMap<String, AskedLock>) -> Shape {
         let holder = |channel: &str| Some(asked.get(channel)?.answers.first_holder()?.1.holder);
         let is_read =

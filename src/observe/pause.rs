@@ -44,8 +44,9 @@ impl Pause {
 pub(super) struct PauseKeys {
     plain: (Names, PauseLeft),
     inner: Vec<(Role, Names)>,
-    /// How many pause keys and writers' reservation keys exist at the [size locks](Role::Size). Those locks have only readers,
-    /// so either key shows a pause. `None` if the server refuses to count.
+    /// How many keys exist at the semaphore's [size locks](Role::Size) that can store a pause: pause keys, and the keys for a
+    /// writer's reservation. Size locks never have a writer, so any such key means a pause. `None` if the server refuses to
+    /// count.
     of_sizes: Option<usize>,
     /// How many slots have a writer key, which contains a holder's entry or a stored pause. `None` if the server refuses to
     /// count.
@@ -57,19 +58,21 @@ impl PauseKeys {
         self.of_sizes > Some(0)
     }
 
-    /// Whether an inner lock may have a pause. Each of the `held` slots can have one key for its holder's entry, so only keys
-    /// beyond those suggest a pause.
+    /// Whether a part of the semaphore may be in a new master's pause. A slot stores its holder's entry and its pause in the same
+    /// key. So the keys of the slots suggest a pause only if there are more of them than `held`, the number of held slots.
     pub(super) fn may_pause(&self, held: usize) -> bool {
         self.has_sizes() || self.of_slots > Some(held)
     }
 
-    /// The pause of the plain lock alone, which needs no further question.
+    /// Returns only the pause of the lock with the name itself, which is already known. The pauses of a semaphore's inner locks
+    /// are left out, because they would take another question to the server.
     pub(super) fn of_plain(self) -> Pauses {
         Pauses(vec![self.plain])
     }
 }
 
-/// The keys to count for [`PauseKeys`]: those of the size locks, and those of the slots.
+/// Returns the keys whose existence can show that a semaphore's inner locks are in a pause. The first list has the keys of the
+/// size locks, and the second those of the slots.
 fn keys_of(inner: &[(Role, Names)]) -> [Vec<String>; 2] {
     let (mut of_sizes, mut of_slots) = (Vec::new(), Vec::new());
     for (role, names) in inner {
@@ -132,8 +135,8 @@ impl Observer<'_> {
         self.pause_keys(plain, inner)
     }
 
-    /// Returns the pauses of the plain lock and, if the keys suggest any, of the inner locks. `held` is how many slots are
-    /// held.
+    /// Returns the pause of the ordinary lock with this name. Also asks for the pauses of the parts of a semaphore with that
+    /// name, but only if `keys` has counted more keys there than the `held` slots account for.
     pub(super) fn pauses(&mut self, keys: PauseKeys, held: usize) -> Result<Pauses> {
         if !keys.may_pause(held) {
             return Ok(keys.of_plain());

@@ -32,11 +32,13 @@ pub(super) enum Heard {
 /// subscribers, and a later `PUBSUB NUMSUB` misses members that have just left.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Counting {
-    /// By both `PUBLISH` and `PUBSUB NUMSUB`, as long as they agree.
+    /// By the reply to `PUBLISH` and a separate `PUBSUB NUMSUB`. If the first counts more than the second, `Exact` is used
+    /// instead.
     Beside,
     /// By a script that pings and counts in one step.
     Exact,
-    /// By both commands, even if they differ, because the server refuses the script.
+    /// By both `PUBLISH` and `PUBSUB NUMSUB`, even if their counts differ. This is the last resort if the server refuses the
+    /// script that pings and counts in one step.
     WithoutScript,
 }
 
@@ -45,8 +47,9 @@ pub(super) struct Pings {
     open: BTreeMap<u32, OpenPing>,
     /// For each response channel, the number of its ping.
     numbers: HashMap<Vec<u8>, u32>,
-    /// For each list of entries that the server has yet to send, the number of the ping that asked for it. The server replies
-    /// in order, and two such lists end its replies to a ping. So the next reply belongs to the ping at the front.
+    /// With each ping, the observer also asks for two lists of entries (reservations and periods). This queue has the ping's
+    /// number once for each list that has not come yet. The server replies in order, and those lists are its last replies to a
+    /// ping. So the next reply always belongs to the ping at the front.
     owed_lists: VecDeque<u32>,
     sent: u32,
     /// The number in the name of the latest response channel. Each new response channel gets the next number.
@@ -68,13 +71,15 @@ struct OpenPing {
     heard: BTreeSet<(MemberId, bool)>,
     /// Whether the number of members is known. Otherwise the ping is repeated.
     is_counted: bool,
-    /// By how much the count of `PUBLISH` exceeded that of `PUBSUB NUMSUB` when this ping was last sent.
+    /// By how much `PUBLISH` counted more receivers than `PUBSUB NUMSUB` counted members, when this ping was last sent. Without
+    /// the script for exact counts, the same surplus twice in a row is taken for pattern subscribers, which owe no answer.
     surplus: u64,
     answers: Answers,
 }
 
 impl Pings {
-    /// `token` has to be unique. The response channels are named after the numbers that follow it.
+    /// Begins with no pings. The channels on which pongs arrive get the numbers `token + 1`, `token + 2` and so on in their
+    /// names. `token` has to be unique, or two observers would receive each other's pongs.
     pub(super) fn new(token: u128) -> Self {
         let (open, numbers, owed_lists, outbox) = Default::default();
         Self { open, numbers, owed_lists, sent: 0, token, counting: Counting::Beside, outbox }
@@ -223,7 +228,8 @@ impl Pings {
         &self.open[&number].answers
     }
 
-    /// Calls [`Answers::retain_entries`] for an open ping.
+    /// Keeps only the entries that `is_left` selects among the answers to ping `number` ([`Answers::retain_entries`]). Call this
+    /// after removing the other entries from the server. Does nothing if the ping is closed.
     pub(super) fn retain_entries(&mut self, number: u32, is_left: impl Fn(&Statement) -> bool) {
         self.open.entry(number).and_modify(|ping| ping.answers.retain_entries(is_left));
     }

@@ -88,8 +88,9 @@ impl Observer<'_> {
                 *answers = self.close(probe.ping);
             }
         }
-        // Count each live client once. A semaphore's waiters answer at several locks, so count only holders at the slots. For a
-        // limited job, skip slot 0: its holder also holds the lock with the name itself, and is counted there.
+        // Count each live client once. `all[0]` has the answers at the lock with the name itself, and the rest those at the
+        // slots. A semaphore's waiters answer at several locks, so count only holders at the slots. For a job whose concurrency
+        // is limited, skip slot 0: its holder also holds the lock with the name itself, and is counted there.
         let slots = (0..).zip(&all[1..]).filter(|(slot, _)| !shape.holds_plain_with(*slot));
         let permits = slots.map(|(_, answers)| answers).flat_map(Answers::holders).count();
         Ok(Reaped { alive: all[0].pongs.len() + permits, killed })

@@ -15,7 +15,7 @@ use crate::protocol::shape::{Shape, slots_under};
 use crate::protocol::{Names, SharedConnectionId, Suspect};
 use crate::redis::resp::{Answer, rule};
 
-/// How many candidates a message lists.
+/// The most connections that a message names as possible owners of unknown subscriptions to a lock channel.
 const MAX_SHOWN: usize = 5;
 
 /// Subscribers of a lock channel that answer no ping and do not have the name of a member. Each of them
@@ -26,10 +26,10 @@ pub struct UnknownSubscribers {
     /// How many there are. Members that answer, and members that [`reap_silent`](crate::Client::reap_silent)
     /// can end, do not count.
     pub count: u64,
-    /// Connections that may belong to them. They are subscribed to channels, but the server does not say to
+    /// Connections that may be these unknown subscribers. Each is subscribed to some channel, but the server does not say to
     /// which.
     pub candidates: Vec<Candidate>,
-    /// Why there are no candidates, if the server refuses to list connections.
+    /// The server's error if it refuses to list its connections. `candidates` is then empty.
     pub refusal: Option<String>,
 }
 
@@ -71,7 +71,8 @@ impl fmt::Display for UnknownSubscribers {
     }
 }
 
-/// For the command: the result of [`silence`](Client::silence).
+/// The subscribers that do not answer pings, as [`silence`](Client::silence) has found them under a name. Only the `portalock`
+/// command uses this.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Silence {

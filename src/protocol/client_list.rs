@@ -48,7 +48,7 @@ impl ClientList {
         named.filter(|one| !is_shared(one)).chain(shared.filter(is_shared)).collect()
     }
 
-    /// Returns the account of the connection with this name, if it is on the list.
+    /// Returns the user and the database of the connection with this name, if it is on the list.
     pub fn account_of(&self, name: &str) -> Option<&Account> {
         self.with_prefix(name).next().filter(|one| *one.name == *name).map(|one| &one.account)
     }

@@ -1,8 +1,8 @@
-//! What the answers of the server prove about a connection (section 5).
+//! Works out from the server's replies until when a connection was safe from being reaped (protocol, section 5).
 //!
-//! A waiter reaps a connection that leaves a ping unanswered for the time that it announces. An
-//! answer of the server shows that all earlier pings have been read, but not that their pongs have
-//! arrived. So it confirms the connection only when the server has executed these pongs, too.
+//! A waiter reaps a connection that leaves a ping unanswered for its announced time. A reply of the server shows that this client
+//! has read all earlier pings, but not that its pongs have arrived. So the reply confirms the connection only when the server has
+//! executed those pongs, too.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,8 @@ pub struct Confirmation {
     /// The pongs that the server has not executed yet, the oldest first.
     pongs: VecDeque<OwedPong>,
     next_pong: u64,
-    /// The earliest `due` of the pongs whose replies were read since the last call of `judge`.
+    /// The earliest time limit (`due`) among the pongs that the server has acknowledged since `judge` last ran. `judge` compares
+    /// it with a time taken after the read, because the process may have been stopped during that read.
     unjudged: Option<Time>,
     /// The health checks that have not come back: the number of each, and when it was sent.
     checks: VecDeque<(u32, Time)>,
@@ -42,11 +43,13 @@ struct OwedPong {
 }
 
 impl Confirmation {
-    /// Returns the confirmed time. No waiter counts a silence of this connection that began earlier.
+    /// Returns the latest time at which the connection certainly worked. A waiter that finds the connection silent cannot count
+    /// that silence from any earlier time.
     pub fn confirmed(&self) -> Time {
         let pong = self.pongs.front().filter(|_| !self.mutation.is(Mutant::ConfirmDespitePing));
         let confirmed = pong.map_or(self.answered, |pong| pong.asked_after);
-        // A connection that gets answers but no messages would not get pings either.
+        // Confirm no time after the oldest health check that has not come back. A connection that gets replies but no pub/sub
+        // messages would miss pings too, so a waiter may already count it as silent.
         self.checks_late_since().map_or(confirmed, |sent| sent.min(confirmed))
     }
 
@@ -61,7 +64,8 @@ impl Confirmation {
         self.has_dropped_pong
     }
 
-    /// Assumes that a waiter is reaping the connection. Call this if even a new request was answered too late.
+    /// Assumes from here on that a waiter is reaping the connection, so that no lock is granted on it. Call this if a grant has
+    /// asked the server for a sign of life, and even that answer came too late to rule out a reap.
     pub fn give_up(&mut self) {
         self.is_reapable = true;
     }
@@ -104,8 +108,8 @@ impl Confirmation {
         self.unjudged = Some(self.unjudged.map_or(pong.due, |due| due.min(pong.due)));
     }
 
-    /// Marks the connection as reapable if a pong is too late. Take `now` after reading the socket, because the process may have
-    /// been stopped during that read.
+    /// Checks whether this connection has taken so long over a pong that the ping's sender may reap it, and records that in
+    /// `is_reapable`. Take `now` after reading the socket, because the process may have been stopped during that read.
     pub fn judge(&mut self, now: Time) {
         let mut due = self.pongs.iter().map(|pong| pong.due).chain(self.unjudged.take());
         self.is_reapable |= due.any(|due| due <= now);
@@ -138,7 +142,7 @@ impl Confirmation {
         self.mutation = mutation;
     }
 
-    /// Returns the known fault of this connection.
+    /// Returns the deliberate bug that a test has switched on for this connection, if any.
     pub fn mutation(&self) -> Mutation {
         self.mutation
     }

@@ -15,8 +15,9 @@ pub fn witness_name(names: &Names, connection: u128) -> String {
     format!("{}~witness", names.client_name(HolderId(connection)))
 }
 
-/// Returns the channel on which the connection with this id publishes its [`RECEIPT`]. The token is the inverted id. Read as a
-/// time, that is far in the future, so no ping has the same response channel.
+/// Returns the channel on which the connection with this id publishes its [`RECEIPT`]. The name has the id with all bits flipped,
+/// so that it cannot be that of a channel for pongs: ids begin with the present time, and the flipped bits would be a time in the
+/// far future.
 pub fn receipt_channel(names: &Names, connection: u128) -> Name<'_> {
     names.token_channel(!connection)
 }

@@ -1,4 +1,5 @@
-//! When a connection sends a health check, and when its locks are lost (section 5).
+//! When a connection sends a health check, and when its locks count as lost because no check has come back.
+//! `docs/internals/safety.md`, section 5, has the rules.
 
 use super::Time;
 use super::confirmation::Confirmation;
@@ -14,7 +15,7 @@ pub enum Stake {
     Nothing,
     /// A member waits on a lock channel.
     Place,
-    /// The program believes that it holds a lock.
+    /// A member on the connection holds a lock, as far as the program has been told.
     Hold,
 }
 
@@ -124,8 +125,9 @@ impl HealthChecks {
         Some(Due::Check)
     }
 
-    /// Returns until when the loss is put off because the process was stopped and could send no check. If no ping has come,
-    /// nobody is reaping the connection, and one check can show that. The wait must not use up the rest of the grace.
+    /// Returns a later time for the loss, if the deadline has passed while the process was stopped and could send no health
+    /// check. If no ping waits for its pong, nobody is reaping the connection, so one more health check can still save the hold.
+    /// The extra time takes at most half of any grace that is left. `None` means that the loss is now.
     fn reprieve_from(&self, now: Time, confirmation: &Confirmation) -> Option<Time> {
         let HoldTimeouts::Session { timeout, .. } = self.timeouts else { return None };
         let stood_still = self.next_check.is_some_and(|due| due + timeout / 4 <= now);

@@ -3,14 +3,17 @@
 
 use super::id::HolderId;
 
-/// The highest 56 bits of a query's token. No other ping has this value there, because its token begins with the time.
+/// Identifies a ping that only holders need to answer: the highest 56 bits of the token, the number that names the channel for
+/// the answers. No other ping has this value there, because its token begins with the time.
 const MARK: u128 = 1 << 7;
-/// If many readers hold, only a random sample answers. On average the sample has at least this many readers.
+/// If many readers hold the lock, only a random sample of them answers a `HolderQuery`. On average the sample has at least this
+/// many readers.
 const SAMPLE: u64 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct HolderQuery {
-    /// Of 2^`sample_bits` readers that hold, about one answers.
+    /// Each reader that holds the lock answers with a probability of 1 in 2^`sample_bits`, so that many readers do not all
+    /// answer.
     sample_bits: u8,
     random: u64,
 }

@@ -17,20 +17,23 @@ use super::name::{Name, hex};
 pub struct HolderId(pub u128);
 
 impl HolderId {
-    /// The id that a leaving member puts in its `left` event if waiters must not take the lock without a new ping and key check.
-    /// No member has this id, so none is taken off a roster. It sorts first, so waiters see a change ahead and count sooner.
+    /// The id that a leaving member puts in its `left` event in place of its own, if waiters must not take the lock
+    /// without a new ping and key check. No member has this id, so waiters remove nobody from their rosters. It is
+    /// lower than all real ids, so they still see that somebody ahead of them has left, and count the members sooner.
     ///
     /// cbindgen:ignore
     pub const NOBODY: Self = Self(0);
 
-    /// Returns the earliest id after `other` that keeps the second half of this id.
+    /// Returns a new id for this member that sorts right after `other`. Ids sort by the time in their first half, so only that
+    /// half changes. The second half, with the announced time and the random bits, stays.
     pub fn just_after(self, other: Self) -> Self {
         const RANDOM: u128 = (1 << 64) - 1;
         const FRACTION: u128 = 0xfff << 64;
         const LAST: u128 = u128::MAX >> 80;
-        // The four version bits are between the milliseconds and their fraction.
+        // Add one to the time in `other`, which consists of milliseconds and a fraction. A plain addition is wrong if the
+        // fraction overflows, because the UUID's four version bits lie between the two.
         let carried = match (other.0 >> 80, other.0 & FRACTION) {
-            // This is the last possible time. There is no later one, so the result keeps it.
+            // `other` has the highest time that an id can hold. Keep that time: adding to it would wrap around to a low id.
             (LAST, FRACTION) => other.0 & !RANDOM,
             (millis, FRACTION) => (millis + 1) << 80 | (other.0 >> 76 & 0xf) << 76,
             _ => (other.0 & !RANDOM) + (1 << 64),
@@ -98,7 +101,8 @@ impl fmt::Display for SharedConnectionId {
 pub struct Ticket(pub u64);
 
 impl Ticket {
-    /// Returns the number that names the channel of this ticket's block. A block has 16^`level` consecutive tickets.
+    /// Tickets are grouped in blocks of 16^`level` consecutive ones, and each block has a channel. Returns the number in the
+    /// channel name of the block that contains this ticket.
     pub fn block(self, level: u64) -> Self {
         Self(level << 56 | self.0 >> (4 * level))
     }

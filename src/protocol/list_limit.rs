@@ -11,7 +11,8 @@ const MOST_DELAY: Duration = Duration::from_secs(4);
 
 /// Limits the rate of full lists. `T` is the type of a point in time.
 pub(crate) struct ListLimit<T> {
-    /// Each list moves this time ahead by `SPACING`. No list is allowed while it is more than `SPACING` in the future.
+    /// The time until which the allowance for full lists is used up. Each list moves it `SPACING` further ahead. No list is
+    /// allowed while it is more than `SPACING` in the future, so at most two lists come in quick succession.
     spent_until: Option<T>,
 }
 

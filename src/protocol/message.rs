@@ -46,7 +46,7 @@ pub struct Ping {
 }
 
 impl Ping {
-    /// Makes a ping that is not brief.
+    /// Makes a ping with `is_brief` unset: its sender does not announce that it will leave soon.
     pub fn new(reply_to: ReplyTo, asker: Asker, audience: Audience) -> Self {
         Self { reply_to, asker, audience, is_brief: false }
     }
@@ -124,7 +124,7 @@ pub enum Standing {
 /// The state that a foreign member reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ForeignStanding {
-    /// The member holds alone. An answer that is not a record counts as this, too.
+    /// The member holds the lock as a writer. To be safe, a member whose pong cannot be read counts as such a holder too.
     Exclusive,
     /// The member holds together with other readers.
     Shared,
@@ -140,7 +140,7 @@ pub enum ForeignStanding {
 pub enum Event {
     /// The member with this id has unsubscribed.
     Left(HolderId),
-    /// It is the turn of the foreign members: all waiters back off for a while.
+    /// Asks all waiters to back off for a while, so that foreign members can get the lock.
     Turn,
 }
 
@@ -157,17 +157,18 @@ pub struct Call {
     pub come: Come,
 }
 
-/// What a caller has just done.
+/// Why a client sends a call, which brings the first waiter in the line to a free seat. That client is "the caller".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// The caller has entered the line. Nobody is called if more than [`Cause::NEW_LINE`] waiters are there, because the earlier
-    /// ones have already sent calls.
+    /// The sender of the call has just entered the line. If the line has more than [`Cause::NEW_LINE`] waiters, the server brings
+    /// nobody to a seat, because the earlier waiters have already sent calls of their own.
     Entered,
-    /// The caller has given up in the line. If the waiter with the previous ticket is still there, no call was meant for the
-    /// caller, and nobody is called.
+    /// The caller has given up while it waited in the line. A call may just have chosen it, so it calls another waiter in its
+    /// place. That is skipped if the waiter with the previous ticket is still in the line, because that one comes first.
     GaveUp,
-    /// The caller has moved from the line to a seat. If no seat is free, the first waiter is told [`Come::after`] in advance. A
-    /// later call may come from a member that does not know this caller's id, and the waiter could then overtake the caller.
+    /// The member that makes the call has just moved from the line to a seat. If no seat is free, the first waiter in the line is
+    /// still told [`Come::after`], the id that its own id has to exceed. Otherwise it could overtake this member, because the
+    /// call that later brings it to a seat may come from a member that does not know this id.
     Joined,
     /// Anything else.
     Other,
@@ -175,8 +176,9 @@ pub enum Cause {
 
 /// cbindgen:ignore
 impl Cause {
-    /// The longest line in which a waiter that enters still causes a call. It is above 1, because several waiters may enter an
-    /// empty line before any of their calls arrives.
+    /// A waiter that enters the line has the first waiter called to a free seat only if the line is at most this long. In a
+    /// longer line, earlier waiters have done so already. The limit is above 1, because several waiters may enter an empty line
+    /// before any of their calls reaches the server.
     pub const NEW_LINE: u64 = 4;
 }
 
@@ -191,16 +193,18 @@ pub struct Come {
 
 /// cbindgen:ignore
 impl Come {
-    /// The value for a waiter that joins without a call: it has no id to follow, and no waiters to leave out.
+    /// Used by a waiter that joins the lock channel without being called from the line. Its id need not be higher than any other,
+    /// and it knows of no waiters that have missed their call.
     pub const UNCALLED: Self = Self { after: HolderId(0), passed: None };
 }
 
 /// Waiters at the head of the line that were called and have not come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Passed {
-    /// The lowest ticket in the line when the waiters were passed over. If that has changed, none is left out.
+    /// The lowest ticket in the line at the time when these waiters failed to come. Calls skip them only as long as this is still
+    /// the lowest ticket.
     pub head: Ticket,
-    /// The first ticket that is not left out.
+    /// The lowest ticket that may be called. Calls skip the waiters with lower tickets.
     pub until: Ticket,
 }
 
@@ -230,7 +234,7 @@ pub struct Front {
 /// The waiters that a [`Call`] has called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Called {
-    /// The lowest ticket in the line. It is below `first` if waiters were left out.
+    /// The lowest ticket in the line. It is below `first` if the call has skipped waiters that did not come when called before.
     pub head: Ticket,
     /// The lowest ticket that was called.
     pub first: Ticket,
@@ -243,13 +247,14 @@ pub struct Called {
 pub enum Count {
     /// The subscribers of the lock channel at the moment of the ping.
     Exact(u64),
-    /// The results of two separate commands. They differ if there are pattern subscribers, or a member came or left in between.
+    /// Two counts from separate commands: the `PUBLISH` of the ping, and a `PUBSUB NUMSUB` right after it. They differ if a
+    /// client has subscribed by a pattern, or if a member came or left in between.
     Beside {
         /// The result of `PUBLISH`. It includes pattern subscribers.
         receivers: u64,
         /// The result of `PUBSUB NUMSUB`, a moment later: the subscribers of the lock channel.
         members: u64,
     },
-    /// The ping was published and counted in one step, but the server's count is impossible.
+    /// The ping was published and counted in one step, but the count cannot be right. Valkey 9 can miscount subscribers.
     Unknown,
 }

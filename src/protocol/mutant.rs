@@ -7,11 +7,11 @@ pub enum Mutant {
     PromoteUnresolved,
     /// Answers a ping without recording the sender.
     ForgetAsker,
-    /// Records the sender of a ping too late, so that the record replaces a newer pong.
+    /// Records what a ping says of its sender only later. That old information then replaces the sender's newer pong.
     PingOverwritesPong,
     /// Keeps members in the roster that were seen only before the echo of the own ping.
     KeepGhosts,
-    /// Repeats an unresolved ping only when the count has fallen.
+    /// Repeats a ping that lacks answers only if the number of members has fallen, and never just because time passed.
     AskOnlyWhenFewer,
     /// Never checks whether the members ahead still answer.
     NeverRecheck,
@@ -21,23 +21,26 @@ pub enum Mutant {
     ExpectMembers,
     /// Does not answer pings after sending the `UNSUBSCRIBE`.
     LeaveInSilence,
-    /// Counts answers to an earlier ping, which come before the echo of the latest one.
+    /// Accepts a pong for an earlier ping as an answer to the latest ping, even before that ping has come back on the lock
+    /// channel.
     TakeOldPongs,
     /// Counts answers that come before the echo. No member has received the ping by then.
     TakeEarlyPongs,
-    /// Empties the roster at every echo, and not only at the first.
+    /// If another client publishes the contender's ping again, treats the second echo like the first and empties the roster,
+    /// instead of sending a new ping. A member that has joined since then answers, although it was not counted.
     TakeSecondEcho,
-    /// Takes the lock on a count of one, although a ping has come since the subscription.
+    /// Takes the lock because the server counts it as the only member, although another client's ping has arrived since it
+    /// subscribed.
     AloneDespitePing,
     /// Lets readers overtake waiting writers.
     ReadersBarge,
-    /// Tells foreign members that this member waits, even if another member holds.
+    /// Tells a foreign member that this member only waits, even if another member holds. The right answer then is "held".
     PendingToForeign,
-    /// Goes into the line without a call, although a seat may be free.
+    /// Enters the line without asking the server to call its first waiter, although a seat may be free.
     EnterLineUnseen,
     /// Does not call the next waiter when it leaves.
     ForgetToCall,
-    /// Never checks from the line whether a seat is still taken.
+    /// A waiter in the line never sends its periodic call, which fills a seat that a writer has left without calling.
     NeverLook,
     /// Makes no liveness checks.
     NeverCheckLiveness,
@@ -45,9 +48,11 @@ pub enum Mutant {
     NeverPassOver,
     /// Stays on the lock channel although others wait in the line.
     JumpLine,
-    /// Keeps a ticket that calls never reach, because it is of another counter.
+    /// Ignores the message that tells the value of the ticket counter. A waiter whose ticket is from a lost counter, or from
+    /// another database, may then never be called.
     IgnoreCounter,
-    /// Changes its ticket without sending a call, so a call to its former ticket is lost.
+    /// A waiter in the line changes its ticket without sending a new call. If a call had just gone to its former ticket, nobody
+    /// comes to the free seat.
     MoveUnseen,
     /// Reports a grant without a key check at the join.
     NoLookAtJoin,
@@ -59,15 +64,18 @@ pub enum Mutant {
     KeepEarlyEntry,
     /// Leaves without removing its entry.
     KeepEntry,
-    /// Lets every answer to a renewal confirm the hold.
+    /// Treats any answer to the renewal of a reservation as a confirmation of the hold, even one that says that the entry is
+    /// gone.
     AnyAnswerRenews,
     /// Counts the session timeout from the arrival of the answer to a renewal.
     RenewAtArrival,
-    /// Publishes `left` with its own id, although its reservation or its period stays on the server.
+    /// A leaving member sends pongs and its `left` message with its own id, although its reservation or period stays on the
+    /// server. Waiters then do not repeat their key checks, and overlook that entry.
     LeaveAloud,
     /// Passes the lock to the next hold of its connection, although a period has begun since the last key check.
     PassInPeriod,
-    /// Takes a server that cannot show its keys for one without a period.
+    /// Assumes that there is no period if the server cannot answer a key check, because it is loading its data or moving the keys
+    /// to another node.
     UnknownIsFree,
     /// Keeps the period of a job that has not started.
     KeepUnusedPeriod,
@@ -83,7 +91,8 @@ pub enum Mutant {
     TermUnchecked,
     /// Assumes that a server at a plain URL has been the master since it started.
     UptimeIsAge,
-    /// Assumes that a node of a cluster has been a master since it started, although it has stood for election.
+    /// Takes a cluster node's uptime as its time as a master, although `CLUSTER INFO` shows that it was once a replica that asked
+    /// to be elected. Its pause then ends too early.
     ElectionForgotten,
     /// Ignores the sentinels' epoch, so a server that becomes the master a second time seems to have been it without a break.
     TermWithoutEpoch,
@@ -95,29 +104,36 @@ pub enum Mutant {
     OneSentinelVouches,
     /// Believes a sentinel that knows of no others, although the URL names them.
     SentinelMayBeAlone,
-    /// Takes two sentinels that know of no others for a majority, although the URL names five.
+    /// Assumes at most three sentinels unless one of them reports more. So if the URL names five, two that know of no others pass
+    /// for a majority.
     ThreeSentinelsAreAll,
     /// Lets the answers of sentinels count for ever.
     VotesNeverAge,
     /// Grants after a pause, relying on answers that the sentinels gave before the pause ended.
     VotesFromPauseCount,
-    /// Ignores, in `max_pause`, how long the sentinels' votes for the old master stay valid.
+    /// When it fits the session timeout and the grace into `max_pause`, leaves no room for the time for which the sentinels'
+    /// votes for the old master stay valid.
     MaxPauseWithoutVotes,
-    /// With `max_pause`, believes one sentinel if the URL names too few.
+    /// With `max_pause`, accepts the word of one sentinel if the URL names too few for a majority. A sentinel that is cut off can
+    /// go on naming the old master for longer than `max_pause` allows.
     MaxPauseByOneSentinel,
     /// Lets a new master pause only for this member's reservation time, although another member has a longer one.
     OwnTimeOnly,
-    /// Extends a new master's pause to the time that a member announces, although that member has no reservation.
+    /// Extends a new master's pause to another member's announced time even if that member has no reservation, and so cannot
+    /// return.
     VisitorsCount,
-    /// Keeps one age of the master for all addresses, although one of them may have led to another server until recently.
+    /// Counts a new master's pause from one starting time for all addresses of the server. The pause then ends too early for
+    /// clients whose address led to the old master until recently.
     OneClockForAll,
     /// Mistakes a node of a cluster that has replaced its master for one that has only loaded a data file.
     TakeoverForgotten,
     /// Takes all servers without a replication id for the same one.
     RunIdIgnored,
-    /// Believes `fixed_server` at a server that has been a replica.
+    /// Trusts `fixed_server=yes` although the server was promoted from a replica. Its uptime is then taken for its time as the
+    /// master, which ends the pause too early.
     PromotionIgnored,
-    /// Tells an acquire that others come first, although the server has yet to say whether it pauses.
+    /// Tells an acquire that others come first before the server has answered its claim. The server may be a new master in its
+    /// pause, during which the member ahead does not hold the lock either.
     RefuseUndecided,
     /// Keeps the session timeout of a hold, although the failover timeout from which it is derived was lowered.
     KeepLongSession,
@@ -125,13 +141,15 @@ pub enum Mutant {
     ExpireWithoutGrace,
     /// Ends the pause of a lock at the release of a reader that has returned.
     ReaderEndsPause,
-    /// Lets another connection remove a writer's entry at the old master too, after that writer has ended the new master's pause.
+    /// After a failover, a returned writer's release ends the new master's pause early. This fault lets another connection remove
+    /// the writer's entry at the old master too, so that both masters can grant the lock.
     RemoveAtOldMaster,
     /// Reports no loss at the deadline.
     NoDeadline,
     /// Counts the session timeout from the arrival of an answer.
     ConfirmAtArrival,
-    /// Lets an answer confirm although the pong to an earlier ping may not have arrived.
+    /// Lets any answer of the server move the holder's deadline, even while the pong to an earlier ping may not have arrived. The
+    /// sender of that ping may still count the holder as silent.
     ConfirmDespitePing,
     /// Goes on using a connection that a waiter may have decided to reap.
     KeepReapableConnection,
@@ -139,7 +157,7 @@ pub enum Mutant {
     CloseAtLoss,
     /// Gives up the lock after the process was stopped past its deadline, although no ping has come and so nobody is reaping it.
     NoReprieve,
-    /// Reaps after the waiter's own `unavailable`, whatever the member announces.
+    /// Reaps a silent member after the waiter's own `unavailable_timeout`, even if the member announces a longer time.
     IgnoreAnnouncement,
     /// Reaps after the announced time, as if all clocks had the same speed.
     IgnoreDrift,
@@ -149,41 +167,49 @@ pub enum Mutant {
     NeverNote,
     /// Fails a try at a crowded lock as soon as the lock channel has a subscriber, without asking whether that one holds.
     RefuseByCount,
-    /// Does not remove the note that calls it silent, although it is alive.
+    /// A live member does not remove the note on the server that says that it is silent.
     KeepNote,
-    /// Leaves the reap scan to the waiters ahead, even if the acquire ends before its own turn.
+    /// Always delays a reap scan so that the waiters ahead can scan first, even if the acquire ends during that delay.
     ScanOnlyInTurn,
-    /// Puts off the reap scan with each ping that it repeats because members have gone.
+    /// Restarts the wait before a reap scan whenever a ping is repeated because members have left. While members come and go, the
+    /// scan then never begins.
     PutOffScan,
-    /// Lets each reader scan as if it were the only one.
+    /// Lets every waiting reader begin a reap scan without delay, although most should leave that to the first few.
     EveryReaderScans,
-    /// Leaves the scan to any other reader, even to one that is about to give up.
+    /// Lets a reader put off its own reap scan whenever another reader runs one, even if that reader will give up before it can
+    /// reap.
     RelyOnAnyScan,
-    /// Calls one waiter, and not two, when it gives up its seat too soon to get the lock or to reap.
+    /// A writer that gives up its seat too soon to get the lock or to reap calls one waiter from the line, instead of two. Under
+    /// overload, each waiter is then called only just before it gives up.
     WasteSeats,
     /// Never visits the lock channel from the line.
     NeverVisit,
-    /// Ends a reap scan with its acquire, although the next acquires on the shared connection have too little time for their own.
+    /// Drops a reap scan when its acquire ends. If all acquires on a shared connection are shorter than a scan, no scan ever
+    /// finishes, and a silent member stays.
     LeaveScanUnfinished,
-    /// Counts readers that hold as waiting readers, and so leaves the reap scan to them.
+    /// Takes readers that hold the lock for readers that wait. A waiting reader then leaves the reap scan to them, although only
+    /// waiters scan.
     RelyOnHolders,
     /// Fetches a full list at the first late answer, however much time the acquire has.
     ListAtOnce,
     /// Does not remember the ids in pings and pongs, so that every reap needs a full list.
     ForgetClientIds,
-    /// Never looks in the list cache for a counted member that is not on the list.
+    /// Does not search the list cache when the server counts more members than a reap scan has listed. A silent member that is
+    /// missing from the scan's list is then never reaped.
     NeverFindMembers,
     /// Fetches a full list whenever a waiter demands one.
     ListWithoutLimit,
-    /// Fetches no full list if the server accepts no further connection.
+    /// Fetches the full list only on a separate connection, never on a waiter's own. So there is no list if the server accepts no
+    /// further connection.
     ListOnlySeparately,
-    /// Goes on with full lists from a separate connection, although that reaches another server process.
+    /// Keeps fetching full lists on a separate connection, even if that connection leads to a different server process than the
+    /// waiter's own. Such a list cannot show the silent member.
     AnyServersList,
     /// Sends all commands of a shared connection at once.
     SendWithoutWindow,
     /// Gives pongs and health checks no priority in the send queue.
     NoPriorities,
-    /// Lets a pong pass the earlier commands of its own lock.
+    /// Sends a pong ahead of earlier commands of the same lock that still wait in the send queue.
     OvertakeOwnCommands,
     /// With RESP2, spends separate round trips on each lock, and does not send the commands of several locks together.
     NoWaves,
@@ -197,7 +223,7 @@ pub enum Mutant {
     DoubtAllNodes,
     /// Follows a redirect to an unknown master without waiting for a new map of the cluster's slots.
     RedirectKeepsMap,
-    /// Counts a sentinel's vote only if it writes the master's address exactly as the sentinel that the client follows.
+    /// Ignores the votes of sentinels that name the right master in another way, such as by IP address instead of by host name.
     VotesBySpelling,
     /// Does not accept a sentinel's word that the master is unchanged while DNS does not answer.
     ConfirmOnlyByDns,

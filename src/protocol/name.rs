@@ -10,7 +10,7 @@ pub struct Name<'a> {
     end: End,
 }
 
-/// What follows the stem.
+/// The last part of a name. It is appended to the first part, `Name::stem`, when the name is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Word(&'static str),

@@ -19,12 +19,12 @@ const EVENTS_SUFFIX: &str = "-lock-events";
 /// The suffix of the events channel if the name begins with an added hash tag. It has the same length.
 const TAGGED_EVENTS_SUFFIX: &str = "~lock-events";
 
-/// The part after the separator in both suffixes.
+/// The end of the events channel's name. A separator comes before it: `-`, or `~` if a hash tag was added.
 const EVENTS: &str = "lock-events";
 
 /// The part after the separator in the key that counts the tickets.
 const TICKETS: &str = "lock-line";
-/// The part after the separator in the key that limits the turns of foreign members.
+/// The end of the name of the key that limits how often waiters are asked to back off for foreign members.
 const TURN: &str = "lock-turn";
 
 pub(super) const SHARED_PREFIX: &str = "portalock-";
@@ -84,9 +84,11 @@ pub struct Names {
     /// The cluster slot of all these names.
     slot: Option<u16>,
     has_expiring_counter: bool,
-    /// The beginning of the members' names, if `events` does not begin with it.
+    /// The percent-encoded prefix of the members' connection names, if the lock's name has bytes that `CLIENT SETNAME` refuses.
+    /// Otherwise `None`, and the prefix is taken from `events`.
     escaped: Option<Box<str>>,
-    /// See [`size`](Self::size).
+    /// For a part of a semaphore with reservations: the names of the size lock, which all holders of the semaphore hold as
+    /// readers.
     size: Option<Arc<Self>>,
 }
 
@@ -170,13 +172,14 @@ impl Names {
         Self { has_expiring_counter: true, ..self }
     }
 
-    /// Marks the lock as an inner lock of a semaphore with reservations. See [`size`](Self::size).
+    /// Marks the lock as a part of a semaphore with reservations. [`size`](Self::size) then returns the semaphore's size lock, at
+    /// which all holders meet and learn how long each other's reservations last.
     #[must_use]
     pub fn with_size(self, size: &Arc<Self>) -> Self {
         Self { size: Some(size.clone()), ..self }
     }
 
-    /// Marks the lock as an inner lock of the same semaphore as `other`.
+    /// Makes this lock a part of the same semaphore as `other`, by copying the names of that semaphore's size lock.
     #[must_use]
     pub fn with_size_of(self, other: &Self) -> Self {
         Self { size: other.size.clone(), ..self }
@@ -188,13 +191,14 @@ impl Names {
         self.size.as_deref()
     }
 
-    /// Tells whether this lock is the one that [`size`](Self::size) returns.
+    /// Tells whether these are the names of a semaphore's size lock, the one that [`size`](Self::size) returns.
     pub fn is_size(&self) -> bool {
         self.size().is_some_and(|size| size.events == self.events)
     }
 
-    /// Returns a key in the lock's slot that never has an expiry, so that `PERSIST` can test the master with it and change
-    /// nothing. The ACL pattern for the fencing counter also allows this key.
+    /// Returns a key in the lock's hash slot that never has an expiry. `PERSIST` on it changes nothing, but is a write that only
+    /// the slot's master accepts, so it tests whether a node is that master. The ACL pattern for the fencing counter also allows
+    /// this key.
     pub fn lasting_key(&self) -> String {
         let stem = self.stem();
         match self.has_expiring_counter {
@@ -225,7 +229,7 @@ impl Names {
         Name::with_word(self.stem(), TICKETS)
     }
 
-    /// Returns the key that limits how often foreign members get a turn.
+    /// Returns the key that limits how often the waiters are asked to back off for foreign members.
     pub fn turn_key(&self) -> Name<'_> {
         Name::with_word(self.stem(), TURN)
     }
@@ -262,7 +266,8 @@ impl Names {
         self.token_channel(WAITING_READERS_TOKEN)
     }
 
-    /// Tells whether `token` belongs to the writers channel.
+    /// Tells whether `token`, the number in a channel's name, is the fixed one of the channel to which the lock's writers
+    /// subscribe.
     pub fn is_of_writers(token: u128) -> bool {
         token == WRITERS_TOKEN
     }
@@ -286,12 +291,14 @@ impl Names {
         [self.line(), block(0), block(1), block(2), block(3), block(4)]
     }
 
-    /// Returns the token of the channel of a ticket.
+    /// Returns the token of a ticket's channel: the 128-bit number in the name of the channel on which the waiter with this
+    /// ticket receives its call.
     pub fn ticket_token(ticket: Ticket) -> u128 {
         TICKET_TOKENS | u128::from(ticket.0)
     }
 
-    /// Returns the ticket if `token` belongs to the channel of a ticket.
+    /// Returns the ticket whose channel has the number `token` in its name. `None` if the number belongs to another kind of
+    /// channel.
     pub fn ticket_of(token: u128) -> Option<Ticket> {
         let is_one = token >> 64 == TICKET_TOKENS >> 64;
         is_one.then_some(Ticket(token as u64))
@@ -354,7 +361,8 @@ impl Names {
     /// Returns the connection name that all members of portalocker 3.2.0 and older share. Returns
     /// `None` if they cannot lock this channel.
     pub fn legacy_client_name(&self) -> Option<&str> {
-        // portalocker 3.2.0 and older do not support clusters.
+        // `slot` is set only in a cluster. No member of portalocker 3.2.0 or older can be there: those versions do not support
+        // clusters.
         self.client_prefix().strip_suffix('-').filter(|_| self.slot.is_none())
     }
 
@@ -396,7 +404,8 @@ fn check(channel: &str) -> Result<(), NameError> {
     if channel.ends_with(EVENTS_SUFFIX) {
         return Err(NameError::Reserved);
     }
-    // Refuse a name that could be the channel of another lock's line, readers, writers, turn or tickets.
+    // A lock has helper channels, such as those for its line, readers, writers and tickets. Their names end in `-` or `~` and
+    // certain numbers of 32 hex digits. Refuse such a name, or this lock could share a channel with another.
     let token = channel.len().checked_sub(33).and_then(|at| channel.get(at..));
     let token = token.and_then(|token| HolderId::parse(token.strip_prefix(['-', '~'])?));
     let is_taken = |token: HolderId| {
@@ -423,7 +432,8 @@ fn tag_of(name: &str) -> Option<&str> {
     (!tag.is_empty()).then_some(tag)
 }
 
-/// Returns the lowest number whose decimal form is in this slot.
+/// Returns the lowest number that a cluster hashes to this slot when it is written in decimal. As a hash tag, such as `{42}`, it
+/// puts any key or channel into the slot.
 fn number_in(slot: u16) -> u32 {
     /// For each slot, the result plus 1, or 0 if it is not known yet. Without this cache, a client with locks in thousands of
     /// slots would repeat the search for each.
@@ -439,7 +449,8 @@ fn number_in(slot: u16) -> u32 {
     }
 }
 
-/// Removes an added tag, and returns the name after it or in it.
+/// Recovers a lock channel from the beginning of a derived name, to which a cluster's hash tag (`{…}`) was added. `{name}` and
+/// `{tag}name` both give `name`. `None` if the text does not begin with a tag.
 fn untagged(name: &[u8]) -> Option<&[u8]> {
     let rest = name.strip_prefix(b"{")?;
     let end = rest.iter().position(|byte| *byte == b'}')?;

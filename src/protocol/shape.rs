@@ -106,7 +106,8 @@ impl Role {
         Ok(names)
     }
 
-    /// Returns the channel of [`under`](Self::under), without a check.
+    /// Returns the channel of the lock that has this role under the name `plain`. Unlike [`under`](Self::under), it does not
+    /// check that the result is a valid name in the same hash slot.
     pub fn channel_under(self, plain: &Names) -> String {
         let mut channel = String::new();
         self.write_channel(plain, &mut channel);

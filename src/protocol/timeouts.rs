@@ -81,8 +81,9 @@ impl HoldTimeouts {
         self.write(id, 0, DIGITS)
     }
 
-    /// Like [`announce_in`](Self::announce_in), for a member that never has a reservation. The time is written with one digit
-    /// less than would fit, which is how [`reserved_in`] tells such members from others.
+    /// Writes the announced time into an id, like [`announce_in`](Self::announce_in), and marks the member as one that never has
+    /// a reservation. The id's time is a number and a power of ten, and the mark is that the number has one digit less than would
+    /// fit. [`reserved_in`] recognises that.
     pub fn announce_unreserved_in(self, id: u128) -> u128 {
         self.write(id, 1, FEW_DIGITS)
     }
@@ -97,15 +98,18 @@ impl HoldTimeouts {
     }
 }
 
-/// The announcement has 20 bits: the mark, a decimal exponent, and the digits of the milliseconds.
+/// A member's announced time takes 20 bits of its id: a hex digit that marks such ids (`MARK`), a decimal exponent, and the
+/// digits of the time in milliseconds.
 const FIELD: u128 = 0xf_ffff;
 const FIELD_AT: u32 = 44;
-/// The hex digit that marks an id with an announcement. Ids without one are UUIDs, whose variant digit in this place is 8 to b.
+/// The hex digit which shows that an id contains an announced time. Other ids are plain UUIDs. They cannot be confused with it,
+/// because a UUID has its variant digit in this place, which is 8 to b.
 const MARK: u128 = 0xe;
 const EXPONENT: u128 = 0x7;
 const DIGITS: u128 = 0x1fff;
-/// An ordinary announcement uses the lowest exponent that fits, so with an exponent above 0 its digits exceed this value. Digits
-/// up to this value therefore mark an id from `announce_unreserved_in`.
+/// An id stores its announced time as digits × 10^exponent milliseconds. Normally the exponent is the lowest that fits, so with
+/// an exponent above 0 the digits exceed this value. That leaves one form unused: an exponent above 0 with digits up to this
+/// value. `announce_unreserved_in` writes that form to show that the member has no reservation.
 const FEW_DIGITS: u128 = DIGITS / 10;
 
 /// Returns the silence that the member or shared connection with this id announces.
@@ -119,8 +123,8 @@ pub fn reserved_in(id: u128) -> Option<Time> {
     announced_by(field).filter(|_| field >> 13 & EXPONENT == 0 || field & DIGITS > FEW_DIGITS)
 }
 
-/// Returns the time that `field`, the hex digits 17 to 21 of an id, announces. Among members with a reservation, a greater
-/// `field` means a longer time.
+/// Decodes a member's announced time from `field`, the hex digits 17 to 21 of its id. `None` if those digits announce nothing.
+/// Among members with a reservation, a greater `field` means a longer time, so their fields can be compared without decoding.
 pub fn announced_by(field: u128) -> Option<Time> {
     let millis = (field & DIGITS) as u64 * 10_u64.pow((field >> 13 & EXPONENT) as u32);
     (field >> 16 == MARK).then(|| Time::from_millis(millis))

@@ -5,7 +5,7 @@ use super::Time;
 /// Where the tokens of a lock come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tokens {
-    /// From the counter alone.
+    /// From a counter on the server alone, without the server's clock.
     Counted,
     /// From the counter and the server's clock.
     Timed {

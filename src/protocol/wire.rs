@@ -192,7 +192,7 @@ pub fn write_return(names: &Names, reply_to: ReplyTo) -> Vec<u8> {
     [&ping, RETURNED].concat()
 }
 
-/// Tells whether a ping is one of [`write_return`].
+/// Tells whether a ping comes from a holder that has returned on a new connection (see [`write_return`]).
 pub fn is_return(payload: &[u8]) -> bool {
     payload.ends_with(RETURNED)
 }
@@ -205,7 +205,7 @@ pub fn as_period(mut pong: Vec<u8>) -> Vec<u8> {
     [&pong, PERIOD].concat()
 }
 
-/// Tells whether an answer is one of [`as_period`].
+/// Tells whether a stored pong is the entry of a period: whether it has the field that [`as_period`] adds.
 pub fn is_period(payload: &[u8]) -> bool {
     payload.ends_with(PERIOD)
 }
@@ -230,7 +230,8 @@ pub fn read_client(payload: &[u8]) -> Option<u64> {
 
 const CLIENT: &[u8] = br#","client":"#;
 
-/// Tells whether an answer is one of [`write_pong_withheld`].
+/// Tells whether a pong comes from a member that is next for the lock, but whose grant is held back, for example by another
+/// hold's reservation. [`write_pong_withheld`] writes such pongs.
 pub fn is_withheld(payload: &[u8]) -> bool {
     object(payload).is_some_and(|fields| fields.get("withheld") == Some(&Value::Bool(true)))
 }
@@ -371,13 +372,15 @@ pub fn write_wait(after: HolderId) -> Vec<u8> {
     json!({"line": "wait", "after": after.to_string()}).to_string().into_bytes()
 }
 
-/// Reads a message of [`write_wait`]. Returns `None` for any other.
+/// Reads the message that tells the first waiter in the line which member it will follow (see [`write_wait`]). Returns that
+/// member's id, or `None` for any other message.
 pub fn read_wait(payload: &[u8]) -> Option<HolderId> {
     let fields = object(payload).filter(|fields| text(fields, "line") == Some("wait"))?;
     text(&fields, "after").and_then(HolderId::parse)
 }
 
-/// Reads a message on the channel of the line. Returns `None` if it does not tell a counter.
+/// Reads the message that tells the waiters in the line the latest ticket and the length of the line. Returns `None` for any
+/// other message.
 pub fn read_counter(payload: &[u8]) -> Option<Counter> {
     let fields = object(payload).filter(|fields| text(fields, "line") == Some("counter"))?;
     let waiters = u32::try_from(fields.get("waiters")?.as_u64()?).ok()?.try_into().ok()?;

@@ -93,9 +93,9 @@ impl Election {
         self.lock.is_held()
     }
 
-    /// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released. To avoid
-    /// a deadlock, it does not wait if it is called from that callback, or from another callback that the first one is waiting
-    /// for.
+    /// Stops campaigning, and gives up the lead if this candidate has it. Waits until the election's callback has been told and
+    /// the lock is released. To avoid a deadlock, it does not wait if it is called from that callback, or from another callback
+    /// that the election's callback is waiting for.
     pub fn resign(&self) {
         if self.lock.check_process().is_err() {
             return;
@@ -130,7 +130,8 @@ impl Candidate {
             news = match news {
                 Ok(EventKind::Acquired(Ok(()))) => {
                     let token = self.lock.fencing_token();
-                    // If the lock is lost again already, the program is not told of a term, and the period is given back.
+                    // The lock may have been lost again since the grant. Then the program is not told that it leads, and the
+                    // period of `hold_at_least` is removed, because no work was done under the lock.
                     if self.lock.holder_id().is_some() {
                         leads = true;
                         tell(&Term::Began { token });
@@ -159,7 +160,8 @@ impl Candidate {
             tell(&Term::Resigned);
             let _ = self.lock.release_wait(RESIGN_TIMEOUT);
         } else {
-            // The lock may have been granted just as the candidate resigned. Then its period has to be given back.
+            // The lock may have been granted just as the candidate resigned. Then end the period that began with the grant, or it
+            // would keep other candidates out although this one has never led.
             self.lock.close_unused();
         }
     }

@@ -93,8 +93,9 @@ pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions) -> Plan {
 /// Holding later ones could deadlock with another set.
 struct InOrder {
     count: usize,
-    /// How long the set keeps later locks while an earlier one is neither granted nor known to be taken. Also how long after its
-    /// timeout the set still takes locks that are free.
+    /// The set asks for several of its locks at once. If one is neither granted nor known to be taken within this time, the set
+    /// gives up the locks that follow it in the set's order, to avoid a deadlock. For the same time after its timeout, the set
+    /// still takes locks that are free.
     patience: Duration,
     fails_when_locked: bool,
     step: Step,
@@ -108,7 +109,8 @@ enum Step {
     Taking(Batch),
     /// The lock with this number cannot use its server. The set holds nothing until it can.
     Stalled(usize),
-    /// The set holds the locks before this number, and asks for the refused lock again at this time.
+    /// A set that does not wait was refused the lock with this index. It keeps the locks before that one, and asks again at this
+    /// time, because a rival set may be about to give the lock up.
     Insisting(usize, Instant),
     /// The set holds nothing, and starts over at this time.
     Resting(Instant),
@@ -185,13 +187,15 @@ impl Batch {
         Self { next: range.start, range, since: now, next_size }
     }
 
-    /// How long a rival set that has just refused us a lock needs to give it up, if the rival fails too. The time that the
-    /// refusal took shows how slow the rival's connection is.
+    /// How long to keep asking for a lock that was just refused. Its holder may be another lock set that has failed too, because
+    /// of this one, and is about to release it. The time grows with how long the refusal took, which shows how slow that set's
+    /// connection is. It is at most `patience`.
     fn rivals_time(&self, patience: Duration, now: Instant) -> Duration {
         patience.min(ASK_AGAIN * 5 + now.saturating_duration_since(self.since) * 3)
     }
 
-    /// The batch that follows this completed one. Fails if the timeout has passed by more than `overtime`.
+    /// Returns the next group of the set's locks to ask for at once, after all locks of this group are held. Fails if the
+    /// acquire's timeout has passed by more than `overtime`.
     fn following(
         &self,
         count: usize,
@@ -227,12 +231,14 @@ impl Batch {
                     return Ok(Some(at));
                 }
                 Ok(false) if part.is_queued || part.is_stalled() => self.cut(parts, at + 1),
-                // The lock is undecided for too long, so a member may be silent. Do not keep later locks during that wait.
+                // For too long, this lock has been neither granted nor found taken, so one of its members may be silent. Give up
+                // the locks that follow it in the set's order: holding them during a long wait could deadlock with another set.
                 Ok(false) if is_next && parts.is_due(self.since + patience) => {
                     self.range.start = at;
                     self.cut(parts, at + 1);
                 }
-                // This lock has no connection yet. Begin the others later, or each would look up the server too.
+                // This lock has no connection yet. Do not begin to acquire the later locks of the set until it has one, or each
+                // of them would look up the server's address too.
                 Ok(false) if parts.connection(at).is_none() => break,
                 Ok(false) => {}
                 Err(error)
@@ -240,11 +246,12 @@ impl Batch {
                 {
                     return Err(error);
                 }
-                // Try this lock again once all earlier ones are held. A rival set may have had it only briefly, as a part of its
-                // batch.
+                // Go on without this lock and the later ones, and try it again once all earlier ones are held. Another lock set,
+                // which also tries several locks at once, may have had it only for a moment.
                 Err(_) => {
-                    // Forget the rivals that have found us at this lock. Its holder has refused them, not this set, so they are
-                    // no reason to set `insists_until`.
+                    // Forget that other sets have asked for this lock while this set was on its channel. A set retries a refused
+                    // lock (`insists_until`) only if it may have blocked a rival. Here the lock's holder blocked them, not this
+                    // set.
                     parts.take_met(at);
                     self.cut(parts, at);
                 }

@@ -45,7 +45,7 @@ pub(crate) enum Role {
 pub(crate) struct ViewDifference {
     /// Whether the node reports that the cluster is up.
     pub(crate) is_up: bool,
-    /// The number of slots that have another master in its view.
+    /// The number of cluster slots for which this node names a different master than the layout does.
     pub(crate) slots: usize,
 }
 

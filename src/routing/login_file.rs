@@ -79,8 +79,8 @@ impl LoginFile {
         if login == current {
             return Ok(None);
         }
-        // A half-written URL can lack its password, and the server may still let it in as the default user. `try_login` would
-        // not notice that.
+        // Refuse a new login that has no password if the present one has one: the file with the URL may be only half written.
+        // `try_login` would not catch that, because the server may accept the connection as its default user.
         if login.password.is_none() && current.password.is_some() {
             return Err(Error::new(Status::Invalid, "the URL has no password"));
         }

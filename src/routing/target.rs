@@ -18,7 +18,8 @@ use crate::redis::reservations::{MaxPause, ReservationTimes, VOUCHES_FOR};
 use crate::redis::server::{Access, CurrentLogin, Kind, Server};
 use crate::redis::transport::{Address, Location, Tls, Validity};
 
-/// A margin for a cluster node that notices the end of its node timeout late.
+/// A master that is cut off from its cluster goes on answering until `cluster-node-timeout` has passed. This margin is added to
+/// that time, because the node may notice the timeout late.
 const NODE_SLACK: Duration = Duration::from_millis(500);
 
 /// The default of `down-after-milliseconds` in Redis. The client assumes it if the sentinels do not report their setting.
@@ -135,7 +136,9 @@ impl Target {
         }
     }
 
-    /// See [`Router::leads_to`].
+    /// Whether an open connection to `address` still leads to the right server: in a cluster, to the master of `slot`, or to any
+    /// master without a slot. `None` if that is not known, or if the connection may still serve other slots
+    /// ([`Router::leads_to`]).
     pub(crate) fn leads_to(&self, slot: Option<u16>, address: &Address) -> Option<bool> {
         if self.is_direct {
             Some(true)
@@ -149,7 +152,8 @@ impl Target {
         self.router.lock().outages.note_miss(address);
     }
 
-    /// See [`Router::doubt`].
+    /// Notes a failure that a failover in a cluster would explain, so that the map of hash slots is fetched again. The failed
+    /// node is the one at `address`, or without an address the master of `slot`.
     pub(crate) fn doubt(&self, slot: Option<u16>, address: Option<&Address>) {
         self.router.lock().doubt(slot, address, Instant::now());
     }
@@ -281,7 +285,8 @@ impl Target {
     /// more; see [`least_reservation_time`](Self::least_reservation_time).
     pub(crate) fn needed_life(&self, timeouts: HoldTimeouts, options: &LockOptions) -> Duration {
         if self.max_pause().is_some() {
-            // Earlier versions of the library refuse a URL with `max_pause`, so their longer time (see below) is not needed.
+            // Without `max_pause`, the result also has to cover holders that run an earlier version of the library. Those
+            // versions refuse a URL with `max_pause`, so there are no such holders here.
             return reservation_life(timeouts, VOUCHES_FOR);
         }
         let by_majority = self.counts_majority();
@@ -387,8 +392,8 @@ fn timeouts_for(options: &LockOptions, outage: Duration) -> HoldTimeouts {
     if options.follows_failovers() {
         every = every.min(LONGEST_RENEWAL_INTERVAL);
     }
-    // An outage can begin just before a renewal, when one interval of the session timeout is already used up. So renew often
-    // enough that the rest still outlasts the outage.
+    // A failover can begin just before the reservation is due for renewal. The time between two renewals (`every`) has then
+    // already passed of the session timeout. So renew so often that the rest of the timeout outlasts the outage.
     let every = every.min(SHORTEST_RENEWAL_INTERVAL.max(timeout.saturating_sub(outage) / 2));
     HoldTimeouts::Session { timeout, grace, every }
 }

@@ -11,7 +11,7 @@ const DUE_AT_ONCE: usize = 256;
 #[derive(Default)]
 pub(super) struct Timers {
     due: BTreeSet<(Instant, usize)>,
-    /// The tasks that could not run, and when each is called again.
+    /// The keys of the tasks that the keep-alive thread could not serve, each with the time at which it tries again.
     put_off: BTreeMap<usize, Instant>,
     /// When the thread wakes up by itself. `None` means never.
     sleeps_until: Option<Instant>,
@@ -76,12 +76,16 @@ impl Timers {
 pub(crate) struct CheckPhases(AtomicU32);
 
 impl CheckPhases {
-    /// How many connections have the same phase. Their checks keep the thread busy for about 2 ms.
+    /// How many connections send their health checks at the same moment of the interval, and so share one wake-up. These checks
+    /// keep the keep-alive thread busy for about 2 ms.
     const GROUP: u32 = 256;
-    /// 2^16 divided by the golden ratio. Any number of its multiples is spread evenly (Knuth, TAOCP 6.4).
+    /// How far apart the health checks of two successive groups of connections are, in 65,536ths of the interval. It
+    /// is 2^16 divided by the golden ratio, which spreads any number of groups evenly over the interval (Knuth, TAOCP
+    /// 6.4).
     const STEP: u16 = 40_503;
 
-    /// Begins with a random group, so that processes do not check at the same time.
+    /// Starts at a random point of the health check interval, so that different processes do not all send their health checks at
+    /// the same time.
     pub(super) fn new() -> Self {
         let group = getrandom::u32().unwrap_or_else(|_| std::process::id());
         Self(AtomicU32::new(group.wrapping_mul(Self::GROUP)))

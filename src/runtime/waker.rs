@@ -29,7 +29,7 @@ struct Pair {
 pub(crate) struct SparePairs(Mutex<Option<Vec<Arc<Pair>>>>);
 
 impl SparePairs {
-    /// Begins to keep the pairs of wakers that are dropped.
+    /// Switches reuse on: when a waker is dropped, its pair of sockets is kept for a later waker instead of being closed.
     pub(crate) fn open(&self) {
         lock(&self.0).get_or_insert_default();
     }

@@ -129,7 +129,8 @@ pub fn mode_of(options: &LockOptions) -> Mode {
 #[derive(Default)]
 pub struct ClientListCache {
     inner: Mutex<session::ClientListCache>,
-    /// Whether a separate connection has to be opened. `None` for a client that cannot open any.
+    /// Whether the simulator has to open a separate connection to fetch a full list. `None` for a client that cannot open such
+    /// connections.
     is_wanted: Option<Mutex<bool>>,
 }
 

@@ -95,7 +95,7 @@ impl Inbox {
         })
     }
 
-    /// See [`Signals::catch_terminal_stops`].
+    /// Starts or stops catching SIGTTIN and SIGTTOU, by which a terminal stops a job in the background.
     pub fn catch_terminal_stops(&mut self, catches: bool) {
         self.signals.catch_terminal_stops(catches);
     }

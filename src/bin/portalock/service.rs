@@ -43,7 +43,8 @@ pub fn names_this_process(variable: &str) -> bool {
 /// Decides which signals ask the run to end. For a service, SIGHUP usually asks for a reload instead.
 pub struct EndRequests {
     is_service: bool,
-    /// The latest SIGHUP of a service.
+    /// The latest SIGHUP to a service, and when it came. It was taken as a request to reload, but a SIGCONT right after it can
+    /// show that it was meant to end the run.
     reload: Option<(Notice, Instant)>,
 }
 
@@ -56,8 +57,9 @@ impl EndRequests {
         Self { is_service: has_manager && std::fs::File::open("/dev/tty").is_err(), reload: None }
     }
 
-    /// Returns the signal that asks the run to end, if there is one. That is `notice` itself, or an earlier SIGHUP if `notice`
-    /// is a SIGCONT which shows that the SIGHUP was no reload.
+    /// Returns the signal that asks the run to end, if there is one. Usually that is `notice` itself. For a service, SIGHUP alone
+    /// asks for a reload. But if SIGCONT follows at once, before the service is ready, the SIGHUP was meant to end the run, and
+    /// is returned then.
     pub fn hear(&mut self, notice: Notice) -> Option<Notice> {
         match notice.signal {
             Signal::HUP if self.is_service => {

@@ -26,11 +26,14 @@ const UNREAD_AFTER_STOP: Duration = Duration::from_secs(1);
 /// How long a calling thread may serve a shared connection before the keep-alive thread takes over. Unless the calling thread is
 /// suspended, it stops by itself earlier.
 const CALLER_SERVES_FOR: Duration = Duration::from_millis(40);
-/// How many calls in a row may leave their commands for the next call to write.
+/// A thread may leave its commands to the next thread that is about to write to this connection, so that one write sends both.
+/// This limits how often that happens in a row.
 const CALLS_IN_A_WRITE: u8 = 16;
 
 impl Connection {
-    /// Locks the mutex for a call that ends with [`write_or_pass`](Self::write_or_pass).
+    /// Locks the connection's mutex in order to send commands. The caller has to finish with
+    /// [`write_or_pass`](Self::write_or_pass). While this thread waits for the mutex, it is counted in `writers`, so that the
+    /// thread that has the mutex can leave its commands to this one, and save a system call.
     fn lock_to_write(&self) -> Guard<'_> {
         self.writers.fetch_add(1, Ordering::SeqCst);
         let mut core = self.lock();
@@ -70,8 +73,9 @@ impl Connection {
         });
         let has_written = self.write_or_pass(&mut core, now);
         if let Ok(Some(reused_at)) = added {
-            // Send the join now. `begin_doubt` measures how long a reply has been outstanding, and with RESP2 a reply counts as
-            // outstanding only once its command is written.
+            // A reused connection may have been dropped silently, so `begin_doubt` times its first reply. Write the join before
+            // that: with RESP2, a reply counts as outstanding only once its command is written, so there would be nothing to
+            // time.
             if !has_written {
                 core.session.write(now);
             }
@@ -114,7 +118,8 @@ impl Connection {
         }
         let result = core.session.call(names, attempt, call, Instant::now);
         match call {
-            // After a stop, the replies may stay unread, except with reservations: a process that is about to exit may be waiting
+            // The attempt has stopped, and the connection has no lock left. Nobody needs the remaining replies, so do not wake
+            // the keep-alive thread for them. With reservations they are needed: a process that is about to exit may be waiting
             // to hear that its entry is removed.
             Call::Stop(_)
                 if !core.session.is_shared()
@@ -147,7 +152,9 @@ impl Connection {
         if !self.write_or_pass(&mut core, now) {
             return result;
         }
-        // Leave the replies unread only after an ordinary release. The other cases are rare, or somebody waits for their replies.
+        // Polling of the socket may have been paused above, so that the replies to the release wake no thread. Keep that pause
+        // only if a held lock was released and all commands are sent. The other cases are rare, or somebody waits for their
+        // replies.
         if !matches!(result, CallResult::Released(Stopped::Held)) || !core.session.has_sent_all() {
             core.polling_pause = PollingPause::No;
         }
@@ -193,7 +200,7 @@ impl Connection {
         self.send(Session::fetch_full_list);
     }
 
-    /// Sends a question of a semaphore or of a holding reader. See `session/inquiries.rs`.
+    /// Sends a request to the server on behalf of a semaphore or of a reader that holds, such as a count of the used slots.
     pub(crate) fn inquire(&self, inquiry: Inquiry) {
         self.send(|session, now| session.inquire(inquiry, now));
     }

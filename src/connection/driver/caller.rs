@@ -34,10 +34,11 @@ pub(crate) enum ReplyReader {
 /// How long a calling thread serves the connection.
 #[derive(Clone, Copy)]
 pub(crate) enum Service {
-    /// Until the server has answered the join, or until this time.
+    /// The thread reads from the connection until the server has answered its join of the lock channel, but at most until this
+    /// time.
     Join(Instant),
-    /// Until the state of the lock changes, or until `until`. On a shared connection, or if no waker can be made, this acts like
-    /// `Join(join_by)`.
+    /// The calling thread serves the connection until the state of the lock changes, or until `until`. On a shared connection, or
+    /// if other threads would have no way to wake it, it stops earlier: once the server has answered the join, or at `join_by`.
     Wait { join_by: Instant, until: Option<Instant> },
 }
 

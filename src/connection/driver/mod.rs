@@ -47,7 +47,8 @@ pub(crate) struct Connection {
     /// `false` once the connection has ended, has refused a lock, or has a socket whose old login cannot be renewed. Every
     /// acquire reads this, so it is kept outside the mutex.
     takes_locks: AtomicBool,
-    /// Whether `lock_unless_blocked` has waited in vain for the mutex's present owner. Its further calls then do not wait.
+    /// Whether the latest `lock_unless_blocked` could not get the mutex, whose owner thread seems suspended. Further calls then
+    /// only try the mutex, so that they do not each wait for that thread.
     was_blocked: AtomicBool,
     /// Whether the keep-alive thread has stopped watching the sockets and the timer, because it could not get the mutex.
     is_put_off: AtomicBool,
@@ -391,8 +392,9 @@ impl Connection {
 /// limits, the wait grows with the time that the login took.
 const SHORTEST_WAIT: Duration = Duration::from_millis(200);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// An attempt that gives up on a silent reused connection must have waited this much longer than a login takes, before the client
-/// stops using its other idle connections. See `suspect_path`.
+/// If an attempt gives up on a reused connection that has not answered, the client stops using its other idle connections too, as
+/// they may have been dropped as well (`suspect_path`). That happens only if the attempt has waited as long as a login takes,
+/// plus this margin.
 const SUSPICIOUS: Duration = Duration::from_millis(20);
 
 /// A connection without locks has no health checks, so the next lock has to find out whether it still works.
@@ -404,7 +406,8 @@ impl Connection {
         if !session.is_logged_in() {
             return Ok(None);
         }
-        // A process that was frozen has neither read the answers to its last release, nor run the timer for `idle_timeout`.
+        // Read overdue replies first. If the process was frozen, the replies to its last release are still unread. Its timer for
+        // `idle_timeout` has not run either, so that limit is checked below.
         if session.owed_since().is_some() && self.confirmed.get() + SHORTEST_WAIT < now {
             session.catch_up(Duration::MAX, Instant::now);
         }
@@ -444,8 +447,9 @@ impl Connection {
         }
     }
 
-    /// Called when an attempt gives up. If its reused connection is still silent, the other connections that were idle then are
-    /// not used again. Otherwise each short attempt could fail on another dropped connection.
+    /// Called when an attempt gives up. If it has reused an idle connection and got no reply, the network may have dropped all
+    /// idle connections. So those that were idle at that time are not used again. Otherwise one short attempt after the other
+    /// could fail, each on another dropped connection.
     fn suspect_path(&self, core: &Core) {
         let (Some(doubt), Some(login)) = (&core.doubt, core.login_time) else { return };
         let now = uptime();
@@ -481,7 +485,8 @@ impl Connection {
 }
 
 impl Core {
-    /// Begins to time the first reply on a connection that a lock has reused at the uptime `asked`.
+    /// Starts to watch for the first reply on an idle connection that a lock has reused, because the network may have dropped the
+    /// connection silently. `asked` is the uptime at which the lock sent its join.
     fn begin_doubt(&mut self, asked: Duration, now: Instant) {
         self.drop_answered_doubt();
         if let (Some(silent_since), Some(login)) = (self.session.silent_since(), self.login_time) {
@@ -494,7 +499,8 @@ impl Core {
         self.doubt.take_if(|doubt| self.session.silent_since() != Some(doubt.silent_since));
     }
 
-    /// When [`Connection::resolve_doubt`] has to be called next.
+    /// When [`Connection::resolve_doubt`] next has to check whether the network has dropped this connection. `None` unless the
+    /// connection was reused after being idle, and nothing has arrived since.
     fn next_look(&self) -> Option<Instant> {
         self.doubt.as_ref().map(|doubt| doubt.next_look)
     }
@@ -658,8 +664,8 @@ impl Connection {
         Some(core)
     }
 
-    /// Locks the mutex, or returns `None` if its owner seems suspended. Only the first call during a suspension waits, because a
-    /// thousand acquires may ask in a row.
+    /// Locks the connection's mutex. Returns `None` if another thread keeps it for so long that it seems suspended, as by a
+    /// debugger. Later calls do not wait until one has got the mutex again, or a thousand acquires in a row would each wait.
     fn lock_unless_blocked(&self) -> Option<MutexGuard<'_, Core>> {
         let was_blocked = self.was_blocked.load(Ordering::Relaxed);
         let core =

@@ -51,7 +51,8 @@ pub enum Call {
 pub enum CallResult {
     /// The call has nothing to report.
     Done,
-    /// The time of the server's latest progress.
+    /// The answer to `Call::Progress`: when the server last completed a step of the attempt, if it has. An acquire's first
+    /// attempt may outlast its timeout while such steps keep coming.
     Progressed(Option<Instant>),
     /// The attempt has stopped.
     Stopped {
@@ -72,11 +73,11 @@ pub enum CallResult {
 /// When a release asks the server whether the lock was held until now.
 #[derive(Clone, Copy, Debug)]
 pub enum Ask {
-    /// Never. The caller does not need to know.
+    /// The release never asks the server, because the caller does not need to know whether the lock was held to the end.
     Never,
-    /// Only if the latest answer of the server is older than this.
+    /// The release asks only if the server's latest answer is older than this.
     After(Duration),
-    /// Always.
+    /// The release always asks the server whether the lock was held to the end.
     Always,
 }
 
@@ -90,7 +91,8 @@ impl<T: Transport> Session<T> {
         now: Instant,
         clock: impl Fn() -> Instant,
     ) -> Result<()> {
-        // Skip the read if a shared connection owes replies: another thread reads them, and they do not concern a new lock.
+        // First read what has arrived, so that the checks below see the present state. Skip that on a shared connection that
+        // awaits replies and does not have this lock yet: another thread reads them, and they are about other locks.
         let is_read = self.is_shared() && self.owed_since().is_some();
         if !is_read || self.channels.get(membership.names()).is_some() {
             self.read(now, &clock);
@@ -98,7 +100,8 @@ impl<T: Transport> Session<T> {
         let stream = self.stream.as_ref().map_err(Clone::clone)?;
         let is_slow = |since| now.saturating_duration_since(since) > SLOW_LEAVE;
         let is_late = stream.owed_since().is_some_and(is_slow);
-        // Only an unshared connection is refused for being slow. A shared one has no replacement.
+        // Reject an unshared connection that is slow or may be reaped, so that the lock takes another one. A shared connection is
+        // not rejected here, because there is no other to use instead.
         if !self.is_shared() && (is_late || stream.confirmation.is_reapable()) {
             return Err(self.unresponsive());
         }
@@ -184,7 +187,8 @@ impl<T: Transport> Session<T> {
         joined.or_else(|| self.stream.as_ref().ok().map(RespStream::stepped))
     }
 
-    /// Whether the holder came through the line. The lock is then so busy that a ping is likely to arrive during the release.
+    /// Whether this connection's member has had to wait in the line. The lock is then so busy that a ping is likely to arrive
+    /// during its release, so the caller must not stop polling the socket.
     pub(crate) fn is_busy(&self, names: &Names) -> bool {
         self.channels
             .get(names)

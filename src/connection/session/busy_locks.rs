@@ -7,21 +7,23 @@ use std::time::Duration;
 
 use super::events::RequestEvent;
 
-/// How many locks are remembered at most. A wrong answer costs only round trips.
+/// For how many locks a client remembers at most that they were busy. Forgetting a lock, or wrongly taking it for busy, only
+/// costs an acquire extra round trips.
 const PLACES: usize = 32;
 /// A *mark* is one `u64` that records when a lock was found busy. These bits hold that time, in eighths of a second. The other
 /// bits hold a hash of the lock channel.
 const TIME: u64 = 0xffff_ffff;
-/// For how many eighths of a second a mark is valid. After that, an acquire joins the lock channel to see whether the lock is
-/// still busy.
+/// For how long the client remembers that it has found a lock busy, in eighths of a second. After that, an acquire joins the lock
+/// channel to see whether the lock is still busy.
 const REMEMBERED: u64 = 16;
 
 /// What the recent acquires of one lock have met.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contention<T = bool> {
-    /// An acquire has found waiters in the line.
+    /// A recent acquire has found waiters in the line. The next one then goes straight into the line.
     pub line: T,
-    /// An acquire that does not wait has found several members.
+    /// A recent try (an acquire that does not wait) has found the lock crowded. The next one then asks the holder before it
+    /// joins.
     pub crowd: T,
 }
 
@@ -43,7 +45,8 @@ impl BusyLocks {
         }
     }
 
-    /// Sets a lock's mark to the time `at`. With `None`, removes the mark, unless it belongs to another lock.
+    /// Records that the lock was found busy at the time `at`. With `None`, erases that record. Several locks can share one place
+    /// in the table, so it is erased only if it is about this lock.
     fn mark(
         &self,
         channel: &str,
@@ -57,7 +60,8 @@ impl BusyLocks {
         }
     }
 
-    /// The contention that the next acquire of this lock should expect. `clock` is called only for a lock with a mark.
+    /// Returns whether recent acquires have found this lock busy, so that the next one should expect the same. `clock` is called
+    /// only if there is a record for the lock, to check its age.
     pub fn contention(&self, channel: &str, clock: impl Fn() -> Duration) -> Contention {
         let (place, hash) = self.find(channel);
         let counts = |mark: &AtomicU64| {

@@ -40,7 +40,8 @@ pub enum Stopped {
     Waiting,
     /// The attempt held the lock.
     Held,
-    /// The attempt held the lock, as far as the client knows. The server's answer will prove or disprove that.
+    /// The attempt held the lock as far as the client knows, but its release asks the server whether the lock was held until the
+    /// end. That answer has not come yet.
     Unproven,
     /// The attempt had already ended.
     Ended,
@@ -68,8 +69,9 @@ pub(super) struct ChannelState {
     waiting: VecDeque<Box<Membership>>,
     /// Whether `waiting` begins with readers that do not know yet whether they have to wait for the lock.
     has_undecided: bool,
-    /// Whether some requests in `waiting` have not been told their places in the queue yet. They are told when the server has
-    /// answered the last membership's claim, which shows whether a new master pauses.
+    /// Whether some requests in `waiting` have yet to be told their places in the queue. That is put off until the server has
+    /// answered the last membership's claim, which shows whether a new master pauses. Otherwise an acquire that does not wait
+    /// could fail as "locked" during a pause, in which possibly nobody holds the lock.
     awaits_verdict: bool,
     /// The time at which the session's timers list this channel.
     pub(super) timer: Option<Instant>,
@@ -251,7 +253,8 @@ impl ChannelState {
         self.place_readers(now);
     }
 
-    /// Tells undecided readers their places, as soon as it is clear that they have to wait.
+    /// Reports their places in the queue to the readers that have queued on this connection behind another reader. They may be
+    /// able to share its grant, so they are told only once it is known whether that reader has to wait.
     fn place_readers(&mut self, now: Instant) {
         if !self.has_undecided || self.follows_undecided() {
             return;
@@ -361,8 +364,8 @@ impl ChannelState {
             None if membership.withdraw(cx.stream) => {
                 ended.extend(self.memberships.remove(at).map(|unsent| unsent.into_request()));
             }
-            // Finish the reap scan without this request. Under overload each request gets its turn just before its timeout, so
-            // none of them would have the time to reap a silent member.
+            // End the request, but let its membership finish the reap scan. Under overload each request reaches the lock channel
+            // just before its timeout. If the scan ended with the request, no silent member would ever be reaped.
             None if is_scan_wanted && membership.abandon(cx) => {}
             None => membership.handle(Input::Stop(stop), cx),
         }
@@ -375,14 +378,16 @@ impl ChannelState {
         stopped
     }
 
-    /// Whether the next waiting request wants the same mode as the last membership. The same members then keep both out.
+    /// Whether the next waiting request wants the same mode as the latest membership. If so, a member that blocks the one also
+    /// blocks the other, so a running reap scan is useful to both.
     fn next_wants_same_mode(&self) -> bool {
         let both = self.waiting.front().zip(self.memberships.back());
         both.is_some_and(|(next, last)| next.wants() == last.wants())
     }
 
-    /// The state to report when the request at `at` in `waiting` is stopped. A reader that does not know yet whether it has to
-    /// wait takes its state from the last membership.
+    /// Returns the state to report when the request `waiting[at]` is stopped. A reader may be about to share the newest
+    /// membership on this connection. If that membership still awaits the server, the reader is reported in the same state,
+    /// because it is not known yet whether the reader has to wait for anybody.
     fn state_of_waiting(&self, at: usize, now: Instant) -> Stopped {
         let follows = self.has_undecided && self.first_readers().nth(at).is_some();
         match self.memberships.back() {
@@ -417,7 +422,8 @@ impl ChannelState {
         stopped
     }
 
-    /// Ends a request whose membership continues: at once, or after the server's confirmation.
+    /// Ends a request while its connection stays on the lock channel for other requests. If the release has to be confirmed
+    /// (`asks`), or the request may have an entry on the server, it ends only after the server's next sign of life.
     fn end_request<T: Transport>(
         &mut self,
         mut request: Request,
@@ -582,7 +588,8 @@ impl ChannelState {
             membership.handle(Input::Timer(timer), cx);
         }
         membership.look_for_cached_list(cx);
-        // A timer may have made the holder forget a waiter that has gone, which lets the readers after it in.
+        // Readers of this client can share a reader's hold unless another client's waiter comes first. A timer may just have made
+        // the holder forget such a waiter that has gone, so check again.
         self.admit_readers(cx);
     }
 
@@ -721,8 +728,8 @@ impl ChannelState {
             && let Some(own) = memberships.find(|own| own.serial() == leave.owner.serial)
         {
             own.is_leave_refused = true;
-            // The release still succeeds. The refusal proves that the connection worked until then, and a member that answers as
-            // `leaving` keeps nobody out.
+            // Report the release as successful, although the server has refused the `UNSUBSCRIBE`. The refusal proves that the
+            // connection worked until then. The member stays subscribed, but answers pings as `leaving`, and so keeps nobody out.
             if !own.request.hold.has_ended() {
                 own.request.depart();
             }
@@ -776,8 +783,8 @@ impl ChannelState {
     }
 }
 
-/// The state to report for a request that is stopped when no other member keeps it out, but its grant is still held back: by an
-/// entry, or by a missing reply. If the delay is the server's, the state must not say that the request waited for others.
+/// Returns the state to report for a stopped request that is next among the members, but is not granted yet. Only another hold's
+/// entry counts as `Waiting`: a slow reply of the server must not be reported as a wait for others.
 fn ungranted<T: Transport>(request: &Request, stream: &RespStream<T>) -> Stopped {
     if stream.delays_grants() {
         Stopped::Joining

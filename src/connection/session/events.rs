@@ -60,7 +60,8 @@ pub enum RequestEvent {
     Renewed(Time),
     /// The server has refused to renew the reservation. The request goes on trying.
     Refused(Error),
-    /// The connection does not carry the hold any more. Its reservation stays.
+    /// The holder is away: it can no longer use this connection, but its reservation stays on the server, so it may return on
+    /// another one.
     Away(Loss, Entry),
     /// The server has answered the command for the period.
     Period(Storage),
@@ -106,7 +107,7 @@ pub enum WaitChange {
 pub enum Orphan {
     /// A reservation whose own connection could not remove it.
     Reservation(Entry),
-    /// A period whose job has not started.
+    /// A period that has to be given back, because the work for which the lock was taken has never started.
     Period {
         /// The id of the writer that stored the period.
         sender: HolderId,
@@ -150,7 +151,8 @@ pub(crate) trait RequestObserver: Send + Sync {
     /// Reports that an operator asks the holders to give up the lock. Anybody can publish that request, so a witness has to prove
     /// the operator's right first.
     fn asked_to_evict(&self, _eviction: Eviction) {}
-    /// Reports that the sentinels' `down-after-milliseconds` may be lower now. Called without the connection's mutex.
+    /// Tells the lock that the sentinels' `down-after-milliseconds` may have been lowered, so that it can shorten the timeouts of
+    /// its hold. Called without the connection's mutex.
     fn follow_setting(&self) {}
     /// Ends the hold of this attempt by an eviction. Returns `false` if it had already ended. Called without the connection's
     /// mutex.

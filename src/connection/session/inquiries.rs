@@ -24,7 +24,8 @@ pub enum Question {
     Count { channels: ChannelList, keys: Vec<Vec<String>>, is_of_crowd: bool },
     /// Asks what the entries of these slots say of their holders, and whether the semaphore is in a pause.
     Holders(Vec<Names>),
-    /// A step in the queue for offers.
+    /// Runs one step, such as drawing a ticket, of the script that offers free slots to a semaphore's waiters. The script's
+    /// channels are named after `lobby`, one of the semaphore's inner locks.
     Offers { lobby: Arc<Names>, permits: u32, step: OfferStep },
 }
 
@@ -69,7 +70,8 @@ impl Backlog {
     }
 }
 
-/// The answer to a [`Question::Count`]. A user who may not ask for keys finds none.
+/// The answer to a [`Question::Count`]: whether each channel has subscribers, and how many keys of each group exist. If the Redis
+/// user has no permission to ask for the keys, they count as absent.
 #[derive(Default)]
 pub struct Counts {
     pub(crate) followed: Vec<bool>,
@@ -112,7 +114,8 @@ struct OpenInquiry {
 pub(super) struct Inquiries {
     /// The inquiries that have no response yet, by their serial numbers.
     open: BTreeMap<u64, OpenInquiry>,
-    /// The smallest size of `open` since unwanted inquiries were last withdrawn. The next withdrawal comes at twice this size.
+    /// The smallest size of `open` since its last clean-up, which withdraws the unsent inquiries that nobody waits for any more.
+    /// The next clean-up comes when `open` exceeds twice this size, so not every new inquiry pays for one.
     fewest_open: usize,
     answered: Arc<AtomicU64>,
     latest: u64,
@@ -128,8 +131,9 @@ impl Inquiries {
         now: Instant,
     ) {
         let has_room = stream.has_room();
-        // The question has to wait in the send queue if too many bytes are unanswered. With RESP2 it may always have to wait,
-        // because the two sockets take turns.
+        // Tell the asker if its question may wait in the send queue, so that it can watch whether the server still answers other
+        // commands. That happens if too many bytes are unanswered. With RESP2 it can always happen, because only one of the two
+        // sockets sends at a time.
         if (!has_room || stream.transports().count() > 1)
             && let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade)
         {

@@ -16,7 +16,8 @@ use crate::redis::server::{Priority, RespStream};
 use crate::redis::transport::Transport;
 
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
-/// The serial number of the repeated leaves. Memberships have higher ones.
+/// The sender's number (`Owner::serial`) on the commands that repeat a refused leave, by which their replies find their way back
+/// to this module. Memberships have higher numbers.
 const SERIAL: u64 = 1;
 
 #[derive(Default)]
@@ -29,20 +30,22 @@ pub(super) struct Leftovers {
 struct Leftover {
     names: Arc<Names>,
     why: Error,
-    /// The channels for the next leave, and the serial numbers of the memberships that wait for it.
+    /// The channels that the next try to `UNSUBSCRIBE` has to name. `awaiting` has the serial numbers of the memberships that
+    /// wait for that try to succeed.
     channels: BTreeSet<String>,
     awaiting: Vec<u64>,
-    /// The memberships that wait for the leave that is in flight, if one is.
+    /// While the refused leave is being repeated and has no reply: the serial numbers of the memberships that wait for that
+    /// reply. Otherwise `None`.
     in_flight: Option<Vec<u64>>,
 }
 
 impl Leftovers {
-    /// Whether a reply for this owner is to a repeated leave.
+    /// Whether the command with this `owner` is an `UNSUBSCRIBE` that `repeat` has sent, and not a command of a membership.
     pub(super) fn owns(owner: &Owner) -> bool {
         owner.serial == SERIAL
     }
 
-    /// The server's refusal, as long as this lock has leftovers.
+    /// The error with which the server has refused to end this lock's subscriptions. `None` if no such subscriptions are left.
     pub(super) fn refusal_of(&self, names: &Names) -> Option<&Error> {
         self.locks.get(names.channel()).map(|leftover| &leftover.why)
     }
@@ -58,8 +61,9 @@ impl Leftovers {
         });
         leftover.channels.extend(leave.channels.iter().cloned());
         if leftover.channels.contains(names.channel()) {
-            // Leave the readers' and the writers' channel too, because a later join may have subscribed in the other mode. A
-            // connection that is counted as a reader without being a member would make other readers overlook a writer.
+            // Also unsubscribe from both channels that show a member's mode, because a later join may have used the other mode. A
+            // reader finds the number of writers by subtracting the readers from the members. So a connection that stays on the
+            // readers' channel, but not on the lock channel, would make it overlook a writer.
             let modes = [Mode::Shared, Mode::Exclusive];
             leftover.channels.extend(modes.map(|mode| names.mode_channel(mode).to_string()));
         }
@@ -90,7 +94,8 @@ impl Leftovers {
         }
     }
 
-    /// Notes that a repeated leave has succeeded. Returns the serial numbers of the memberships that have waited for it.
+    /// Notes that the server has accepted an unsubscribe for this lock, which was sent again after a refusal. Returns the serial
+    /// numbers of the memberships that have waited for this confirmation.
     pub(super) fn left(&mut self, names: &Names, now: Instant) -> Vec<u64> {
         let Some(leftover) = self.locks.get_mut(names.channel()) else { return Vec::new() };
         let serials = leftover.in_flight.take().unwrap_or_default();

@@ -97,7 +97,8 @@ pub(crate) struct ClientListCache {
     /// When a separate connection for the list last failed, or seemed to lead to a different server process than the waiters'
     /// connections.
     pub(super) unreachable_at: Option<Instant>,
-    /// Since when a connection with held locks has waited for another one to fetch the list. See `HOLDERS_WAIT`.
+    /// Since when a connection with held locks has waited for another connection to fetch the full list. It fetches the list
+    /// itself only after `HOLDERS_WAIT`, because the large reply could make the server end it, and so its holds.
     offered_at: Option<Instant>,
 }
 
@@ -116,7 +117,9 @@ impl ClientListCache {
         *self.planned_at.insert(self.planned_at.map_or(at, |earlier| earlier.min(at)))
     }
 
-    /// Returns the connection that has to fetch a list now, if any. `holds` says whether the waiter's connection has held locks.
+    /// Decides whether a full list is fetched now, and if so, on which connection: a separate one, or the waiter's own. `holds`
+    /// says that locks are held on the waiter's connection. It then waits a moment for another to do the fetch, because the large
+    /// reply could overflow the server's buffer and so end the connection.
     pub(super) fn begin_fetch(
         &mut self,
         demand: Demand,

@@ -14,8 +14,9 @@ const SPACING_PART: u32 = 16;
 /// A master that answers `NOREPLICAS` to a holder.
 pub(crate) struct RefusingMaster<'a> {
     pub(crate) replication_id: &'a str,
-    /// When the master is known to have had `replication_id` while it sent that error. A different id that is seen outside
-    /// this time proves no failover, because a master also gets a new id when it creates or frees its replication backlog.
+    /// The time during which this master is known to have refused renewals and to have had `replication_id`. A different id that
+    /// is seen outside this time proves no failover, because a master also gets a new id when it creates or frees its replication
+    /// backlog.
     pub(crate) during: RangeInclusive<Instant>,
 }
 
@@ -36,7 +37,8 @@ struct FoundMaster {
 }
 
 impl MasterCheck {
-    /// Whether a check has reached a master with another replication id, during the time in which `own` still had its id.
+    /// Whether the URL has led a new connection to another master than `own`, the one that refuses the holder's renewals. The two
+    /// must have shown different replication ids at the same time, because one master can also change its id.
     pub(crate) fn has_found_other(&self, own: &RefusingMaster<'_>) -> bool {
         self.found.as_ref().is_some_and(|found| {
             found.replication_id != own.replication_id

@@ -29,7 +29,7 @@ pub(crate) struct Request {
     /// The next timer of the hold.
     pub(super) timer: Option<Instant>,
     since: Since,
-    /// `None` without fencing.
+    /// How the server makes this request's fencing token: from a counter alone, or also from its clock. `None` without fencing.
     tokens: Option<Box<Tokens>>,
     /// `None` without the option `reconnect`.
     reserved: Option<Box<Reserved>>,
@@ -58,7 +58,8 @@ struct Reserved {
     comeback: Option<Comeback>,
     /// The end of a new master's pause, before which the server makes no entry.
     pause_ends: Option<Instant>,
-    /// How many waiters come first, as long as the acquire has not been told. See [`Request::tell_place`].
+    /// How many waiters are ahead, if that news is being held back from the acquire until the server has said whether it is in a
+    /// pause. See [`Request::tell_place`].
     untold_place: Option<usize>,
     /// Whether the first claim waits for the reply to the join, because the join could not be sent at once.
     is_claim_put_off: bool,
@@ -147,14 +148,15 @@ impl Request {
 
     /// Notes that the master has confirmed the request's entry. `term` identifies this master's time in office.
     pub(super) fn confirm_in(&mut self, term: &str) {
-        // Ignore a reply that arrives after the release was sent. That command has named the entry's `term`, which must not
-        // change afterwards.
+        // Ignore a confirmation that arrives after the release was sent. The commands of the release were built from the `term`
+        // stored in the entry, so that value must not change afterwards.
         if let Some(reserved) = self.reserved.as_mut().filter(|_| !self.hold.is_releasing()) {
             reserved.entry.confirm_in(term, self.hold.is_held() || reserved.comeback.is_some());
         }
     }
 
-    /// Notes that another holder has the lock at this master.
+    /// Notes that another client holds the lock at this master. From then on the request waits for that holder, and no longer for
+    /// the end of the master's pause.
     pub(super) fn meet_holder(&mut self) {
         if let Some(reserved) = &mut self.reserved {
             reserved.pause_ends = None;
@@ -396,8 +398,9 @@ impl Request {
         claims.term.mutation = member.contender.mutation();
         claims.ask_memory_policy(commands);
         claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, cx.now);
-        // Restore the token with every claim of a return. A server that refused an earlier claim, for example while it loaded its
-        // data, refused that command too.
+        // A restart or a failover may have set the fencing counter back, so a returning holder raises it to its own token. Send
+        // that command with every claim: a server that refused an earlier claim, for example while it loaded its data, refused
+        // that command too.
         if let Some((token, kind)) = comeback.and_then(|comeback| comeback.token) {
             commands.restore_token(names, token, kind);
         }
@@ -425,8 +428,9 @@ impl Request {
         let fault = self.fault(why);
         self.report_end(Some((fault.reason, &fault.error)));
         let ends_connection = match &self.reserved {
-            // A holder whose return has failed holds nothing through this connection, so the connection can go on. For any other
-            // hold with a reservation the session has to end. Its socket then stays open and silent for the grace.
+            // A holder whose return has failed holds nothing through this connection, so the connection stays in use. Any other
+            // hold with a reservation ends the session. The socket then stays open but silent for the grace, so that the
+            // subscription keeps others out while the program stops its work.
             Some(reserved) => reserved.comeback.is_none(),
             // An unshared connection has to end, because nobody returns it to the pool after a failed attempt.
             None => member.contender.shared_id().is_none(),

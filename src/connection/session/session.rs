@@ -30,7 +30,8 @@ use crate::redis::transport::Transport;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fetching {
     No,
-    /// The list is asked for after the login, because the command depends on the kind of server.
+    /// The session will ask for the full list once it has logged in. Only the login shows the kind of server, on which the
+    /// command depends.
     AfterLogin,
     Sent,
 }
@@ -128,7 +129,8 @@ impl<T: Transport> Session<T> {
         Self { connect_limit: limit.min(self.answer_timeout), ..self }
     }
 
-    /// Sets the phase of the health checks, in 1/65,536 of their interval.
+    /// Sets at which point of each interval this connection sends its health check, in 1/65,536 of the interval. Connections with
+    /// the same `phase` send theirs together, and so share one wake-up.
     pub(crate) fn checked_at(self, phase: u16) -> Self {
         Self { checks: HealthChecks::new(self.checks.timeouts(), phase), ..self }
     }
@@ -344,8 +346,8 @@ impl<T: Transport> Session<T> {
         let Ok(mut stream) = std::mem::replace(&mut self.stream, Err(why)) else { return };
         self.inquiries = None;
         self.abandon_fetch(stream.is_logged_in());
-        // With reservations, stay open for a session timeout longer. While the holder is away, only this subscription keeps out
-        // members that do not see reservations.
+        // After a loss, the connection stays open until the grace is over. With `reconnect`, add a session timeout, in which the
+        // holder may return. Until then only this subscription keeps out members that do not check for reservations.
         let away = if self.usage == Usage::Plain {
             Time::ZERO
         } else {
@@ -358,7 +360,8 @@ impl<T: Transport> Session<T> {
         }
     }
 
-    /// Changes the state of a lock, and handles the faults that this reveals.
+    /// Runs `change` on the state of one lock, and then that lock's timers. If this reveals a fault, the connection is ended. If
+    /// a waiter then wants a full list, that request is passed on.
     pub(super) fn change<R>(
         &mut self,
         names: &Names,
@@ -422,7 +425,8 @@ impl<T: Transport> Session<T> {
 const FRAMES_AT_ONCE: usize = 512;
 /// How many bytes are read at once, at most, even if they are fewer frames than `FRAMES_AT_ONCE`.
 const BYTES_AT_ONCE: u64 = 128 * 1024;
-/// How many rounds of `FRAMES_AT_ONCE` a caller reads at most, before it acts on the state of its lock.
+/// The most batches of `FRAMES_AT_ONCE` frames that a thread reads to catch up, before it acts on the state of its lock. Without
+/// a limit, a flood of messages could keep it reading for ever.
 const MOST_READS: usize = 64;
 
 /// Reads what the server has sent, and passes each frame to the lock that it concerns.
@@ -484,8 +488,8 @@ impl<T: Transport> Session<T> {
         all
     }
 
-    /// Reports grants that a call has caused, such as a release that passes the lock on. They too need an empty socket, so this
-    /// reads.
+    /// Reports grants that a lock's own action has caused, such as a release that passes the lock to another request. Like any
+    /// grant, they are reported only after all received data is read: it may show that the connection has ended.
     pub(super) fn report_grants(&mut self, now: Instant, clock: impl Fn() -> Instant) {
         if self.channels.has_grants() {
             self.read(now, clock);
@@ -830,8 +834,9 @@ impl<T: Transport> Session<T> {
         stream.confirmation.check_returned(number, stream.timeline.time(now))
     }
 
-    /// Forgets a check through this lock's channel, because the server does not serve the lock any more. The check may
-    /// not come back, and says nothing about the other locks.
+    /// Stops expecting the pending health checks if the latest one was sent through a channel of this lock. Call this when the
+    /// server no longer serves the lock. That check may never come back, which is no sign that the connection has failed for its
+    /// other locks.
     fn forget_check_by(&mut self, names: &Names) {
         if self.checked.as_ref().is_some_and(|last| last.channel() == names.channel()) {
             self.stream.iter_mut().for_each(|stream| stream.confirmation.forget_checks());

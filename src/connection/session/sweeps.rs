@@ -7,18 +7,22 @@ use std::time::{Duration, Instant};
 
 use crate::protocol::Suspect;
 
-/// The rate limit: a client may count one channel in this time. Its sweeps then cost the server about a megabyte a second.
+/// The rate limit for sweeps, which count presence channels to see which shared connections are members of a lock. A client may
+/// count one channel in this time, on average. That costs the server about a megabyte a second.
 const PER_CHANNEL: Duration = Duration::from_micros(50);
-/// How far sweeps may run ahead of the rate limit.
+/// Allows a burst of sweeps: each counted channel uses up `PER_CHANNEL` of time, and a new sweep may begin as long as the used-up
+/// time reaches at most this far into the future.
 const BURST: Duration = Duration::from_millis(50);
 const MOST_FINDS: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Sweeps {
     spent_until: Option<Instant>,
-    /// The shared connections that sweeps have found, the latest first.
+    /// The shared connections that earlier searches ("sweeps") have found to be members of a lock, the latest first. A waiter
+    /// that the rate limit keeps from checking all connections checks only these.
     finds: VecDeque<Suspect>,
-    /// Rises whenever `finds` changes.
+    /// Rises whenever `finds` changes. By it, a waiter that the rate limit has stopped sees that there are new connections to
+    /// check.
     revision: u64,
 }
 
@@ -27,14 +31,16 @@ impl Sweeps {
         self.spent_until.is_none_or(|at| at <= now + BURST)
     }
 
-    /// Whether a waiter whose sweep the rate limit has refused should try again: other sweeps have found more connections since
-    /// the revision `refused_at`, or the limit allows a sweep again.
+    /// Whether a waiter should try again after the rate limit has refused its sweep (a search for a lock's members among all
+    /// shared connections). It should if the limit allows a sweep again, or if other waiters' sweeps have found new connections
+    /// to check. `refused_at` is the value of `revision` at the refusal.
     pub(super) fn is_worth_a_try(&self, refused_at: u64, now: Instant) -> bool {
         self.revision != refused_at || self.has_room(now)
     }
 
-    /// Charges a sweep of this many channels to the rate limit. If the limit refuses the sweep, returns the present revision and
-    /// the connections that earlier sweeps have found. The waiter then checks those connections instead of all.
+    /// Asks the rate limit for a sweep: a search for a lock's members that counts one presence channel for each shared
+    /// connection. Returns `None` if the waiter may count these `channels`. Otherwise returns the shared connections that earlier
+    /// sweeps have found, with the revision of that list, and the waiter checks only those.
     pub(super) fn book(&mut self, channels: usize, now: Instant) -> Option<(u64, Vec<Suspect>)> {
         if channels > MOST_FINDS && !self.has_room(now) {
             return Some((self.revision, self.finds.iter().copied().collect()));

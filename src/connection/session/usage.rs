@@ -22,7 +22,7 @@ pub enum Usage {
 pub struct HoldKind {
     /// When the holder assumes a loss, and when others may reap it.
     pub timeouts: HoldTimeouts,
-    /// Whether the hold has a reservation.
+    /// Whether the hold has a reservation, and whether its holder is returning on a new connection.
     pub usage: Usage,
 }
 

@@ -7,7 +7,8 @@ use crate::protocol::{Asker, Mode, announced_in};
 /// What a connection knows of writers that wait for a lock that it holds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WriterSign {
-    /// A writer waits, or a foreign member may be waiting, and a count at the server would not show it.
+    /// Assume that a writer waits, without asking the server, which could not count it. Either a writer has queued on this same
+    /// connection, or a foreign member has pinged lately, and those leave the lock channel between their attempts.
     Waits,
     /// A writer has pinged at this time. Only the server can tell whether it has left since.
     Pinged(Instant),

@@ -20,20 +20,22 @@ use crate::runtime::{KeepAlive, Task, Waker};
 
 /// How long `begin_acquire` reads and writes the connection on the calling thread, before the keep-alive thread takes over.
 const BRIEF_WAIT: Duration = Duration::from_millis(3);
-/// How long a waiting thread polls only its socket for the reply to its join, before it sets up a waker by which other threads
-/// can interrupt it. A time shorter than the kernel's timer tick would make each join set a hardware timer.
+/// How long a thread waits for the reply to its join on its socket alone, where other threads cannot interrupt it. Only after
+/// this time does it set up a waker for them. The time is longer than the kernel's timer tick, because a shorter one would make
+/// each join set a hardware timer.
 const JOIN_WAIT: Duration = Duration::from_millis(12);
-/// An attempt that begins less than this time before the acquire's timeout counts as its last one; see `tries_again`.
+/// While a client's connections keep failing, an attempt may get their latest error without connecting itself. An attempt that
+/// begins less than this time before the acquire's timeout always connects, so that the acquire ends with its own error.
 const LAST_TRIES: Duration = Duration::from_millis(500);
 
 /// How long the calling thread may block while it works on a `Job`: an acquire, a release or upkeep.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// Never.
+    /// The calling thread must not block at all.
     Polling,
     /// Only for a quick first answer of the server.
     Brief,
-    /// Until the job ends.
+    /// The calling thread may block until the acquire, release or upkeep has ended.
     Waiting,
 }
 
@@ -133,8 +135,8 @@ fn login_change(core: &LockCore, error: &Error, is_waiter: bool) -> Option<Login
         .map(LoginChange::NewCredentials)
 }
 
-/// Whether a join may use an open connection without first looking up the server's address. With `reconnect`, that look-up is
-/// needed until the client knows a cluster's node timeout, or the sentinels have confirmed the master.
+/// Whether an acquire may use an open connection without first asking the router for the master. With `reconnect` it has to ask
+/// until the client knows the cluster's `cluster-node-timeout`, or the sentinels have confirmed the master.
 fn is_prepared(core: &LockCore) -> bool {
     !core.handle.options.reconnect || core.pool.target().knows_overlap()
 }
@@ -266,14 +268,16 @@ impl LockCore {
     /// Whether a thread of the program is suspended, for example by a debugger, while it has the mutex of a connection that this
     /// lock may use. The keep-alive thread must not wait for that mutex, because it serves all other locks too.
     pub(super) fn is_blocked(&self) -> bool {
-        // Read the options, not the state machine's settings: the suspended thread may have the state machine's mutex too.
+        // Find the kind of connection from the lock's options, which need no mutex. The state machine has the same settings, but
+        // the suspended thread may hold its mutex too.
         let usage = if self.handle.options.reconnect { Usage::Reserving } else { Usage::Plain };
         let kind = Some(HoldKind { timeouts: self.handle.options.timeouts(), usage });
         self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked())
     }
 }
 
-/// The keep-alive thread drives `Job::Upkeep`, and an acquire that no thread of the program waits for.
+/// The keep-alive thread does a lock's background work (`Job::Upkeep`). It also runs an acquire that was started without
+/// blocking, for which no thread of the program waits.
 impl Task for LockCore {
     fn poll(&self) {
         if self.is_blocked() {

@@ -154,8 +154,8 @@ impl Topic {
     }
 }
 
-/// The events that did not fit into the queue, in order. Only the latest of each topic is kept, and notices are only counted, so
-/// the number of locks bounds the size.
+/// The events that did not fit into the queue, in order. For each lock, only the latest event of each kind (`Topic`) is kept.
+/// Events that change no lock's state, such as log lines, are dropped and counted. So the number of locks bounds the size.
 #[derive(Debug, Default)]
 struct Backlog {
     by_position: BTreeMap<u64, (Topic, Event)>,

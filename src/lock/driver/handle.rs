@@ -34,7 +34,7 @@ pub(crate) struct Handle {
     pub(crate) options: LockOptions,
     pub(crate) generation: Generation,
     pub(crate) events: Arc<EventQueue>,
-    /// The parts of a composite share the composite's tally.
+    /// Counts this lock object's acquires and holds for the statistics. A composite and all its parts share one.
     pub(crate) tally: Arc<Tally>,
     /// The composite, if this is one of its parts.
     whole: Option<Arc<Handle>>,
@@ -141,13 +141,13 @@ impl Handle {
 
     pub(crate) fn on_lost(&self, callback: Option<LostCallback>) {
         self.on_lost.set(callback);
-        // A closed lock must keep no callback. Dropping one runs code of the program, and the keep-alive thread may drop the
-        // lock.
+        // If the lock is closed, drop the callback again on this thread. Otherwise it would be dropped with the lock, possibly on
+        // the keep-alive thread. Dropping a callback runs code of the program, which must not hold up that thread.
         if self.is_closed() {
             self.on_lost.set(None);
         } else if self.latest_hold() != HoldId(0) {
-            // The lock may be held already, so start the callback thread now. Before the first acquire that is avoided, because a
-            // program may rely on having no other thread yet.
+            // An acquire has begun before, so the lock may be held, and a loss needs the callback thread: start it. Do not start
+            // it before the first acquire, because the program may rely on having no other thread until then.
             self.on_lost.prepare();
         }
     }

@@ -43,7 +43,8 @@ pub(crate) struct LockCore {
     /// How long this lock's reservations last. While this `Arc` lives, the client's other lock objects know that time, and make a
     /// new master's pause long enough for this holder to return.
     pub(super) own_time: Mutex<Option<Arc<Duration>>>,
-    /// Whether another acquire has found this lock's member on the lock channel since the last call of `Parts::take_met`.
+    /// Whether another acquire has found this lock's member on the lock channel. A lock set reads and clears this with
+    /// `Parts::take_met`, to learn whether it may have blocked a rival set.
     pub(super) was_met: AtomicBool,
     /// Whether this lock has subscribed anew, since a recipe last called `take_joined`.
     pub(super) has_joined: AtomicBool,

@@ -34,7 +34,8 @@ pub(crate) trait Lockable: Send + Sync + 'static {
     /// may have got the lock before the cancel.
     fn cancel(&self, only: Option<HoldId>);
 
-    /// `None` if the lock is not held. Does not wait.
+    /// How long ago the server last confirmed the hold, and for how much longer the program can rely on it. `None` if the lock is
+    /// not held. Does not wait.
     fn certainty(&self) -> Option<Certainty>;
     /// Asks the server whether the lock is held, and waits until this time. Without a time, asks only if the hold is in doubt.
     fn check(self: Arc<Self>, until: Option<Instant>) -> Operation;
@@ -58,12 +59,13 @@ pub(crate) trait Lockable: Send + Sync + 'static {
         if how == Release::Abandon || is_other || self.handle().options.hold_at_least.is_zero() {
             return self.end_hold(only, how);
         }
-        // A lock with a period stays on the lock channel after its release, so no reply to the release can show that it was held
-        // until now. Check that first.
+        // The reply to leaving the lock channel normally proves that the lock was held until the release. A lock with a period
+        // stays on the channel and gets no such reply, so check first that it is still held.
         let parts = self.parts();
         let lingering =
             parts.iter().filter(|core| core.inner().machine.lingers_until(now()).is_some());
-        // A confirmed release needs a new answer of the server. Other releases ask only if the hold is in doubt.
+        // A confirmed release always asks the server whether the lock is still held. Other releases ask only if the server's
+        // latest confirmation is too old to prove that.
         let checks = match how {
             Release::Confirmed(until) => Operation::checks(lingering, Some(until)),
             Release::Unconfirmed => {

@@ -148,7 +148,7 @@ impl Operation {
 /// An operation on the keep-alive thread. Each has its own timer, so none waits for another.
 struct Started {
     alarm: Arc<Alarm>,
-    /// `None` after the report.
+    /// The running operation and the callback for its result. `None` once the result has been reported.
     state: Mutex<Option<State>>,
 }
 

@@ -33,8 +33,9 @@ impl LockCore {
         let mut inner = self.inner();
         let hold = self.handle.begin(wait, |hold, wait| {
             let mut contention = self.pool.busy_locks.contention(self.names.channel(), uptime);
-            // With `crowd`, an acquire that does not wait may give up without joining the lock channel. The inner locks of a set
-            // or a semaphore have to join, because that is how competing sets and semaphores notice each other.
+            // `crowd` says that the lock was crowded a moment ago. An acquire that does not wait then only asks the holder, and
+            // may give up without joining the lock channel. The parts of a lock set or a semaphore must not do that: competing
+            // sets and semaphores notice each other only by joining.
             contention.crowd &= !self.handle.is_part();
             inner.machine.expect(contention);
             inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())
@@ -178,7 +179,8 @@ impl LockCore {
         storage
     }
 
-    /// See [`Lockable::give_period_back`].
+    /// Removes the period of a grant whose job has not started, and returns whether it had one. This is
+    /// [`Lockable::give_period_back`] for a single lock.
     pub(super) fn remove_period(&self, only: Option<HoldId>) -> bool {
         let removal =
             self.change(&mut self.inner(), |machine, now| machine.give_period_back(only, now));

@@ -164,8 +164,8 @@ impl Tally {
         }
     }
 
-    /// Notes that a binding's thread has got its turn at the lock object, and makes the next acquire. The statistics count its
-    /// wait and that acquire as one acquire, and add their times.
+    /// A language binding can let its threads wait for each other to use one lock object. Notes that such a thread has finished
+    /// waiting, and starts its acquire next. The statistics count both as one acquire, and add their times.
     pub(crate) fn caller_has_turn(&self, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {
@@ -174,7 +174,8 @@ impl Tally {
         }
     }
 
-    /// Counts the outcome of a binding's thread that has stopped waiting for its turn at the lock object, and makes no acquire.
+    /// Counts a call that gave up before its acquire began. In a language binding, threads queue for the use of one lock object,
+    /// and this thread has stopped waiting there.
     pub(crate) fn caller_ends(&self, status: Status, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {

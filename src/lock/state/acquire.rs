@@ -56,7 +56,8 @@ pub(super) struct Acquire<C> {
     pub(super) wait: WaitStatus,
     pub(super) interrupt: Option<Interrupt>,
     mode: Mode,
-    /// The start time, which goes into the id of every attempt. So the acquire keeps its place in the queue after a restart.
+    /// When the acquire began. Members are served in the order of their ids, and the id of every attempt contains this time. So
+    /// the acquire keeps its place in the queue when it has to make a new attempt.
     arrival: Arrival,
     expected: Expected,
     /// How many addresses the server has, and how many of them were tried. After the last one, the count starts over.
@@ -89,9 +90,9 @@ pub(super) enum Resolving {
 /// Why an acquire has to end without the lock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Interrupt {
-    /// A grant that comes first still counts.
+    /// The acquire was cancelled. If the lock is granted before that takes effect, the acquire still succeeds.
     Cancel,
-    /// No grant counts any more.
+    /// The lock object was closed. The acquire fails even if the lock is granted before it has stopped.
     Close,
 }
 
@@ -209,7 +210,8 @@ impl<C: Clone> Acquire<C> {
                     self.wait.tell_silence(cx.notices);
                 }
                 let doubts_topology = match stopped {
-                    // The server has answered the join, so it serves this lock.
+                    // The server has answered the join, so there is no reason to suspect that the lock has moved to another
+                    // server.
                     Stopped::Undecided | Stopped::Waiting => false,
                     Stopped::Joining if error.status() == Status::Cancelled => {
                         // `ahead` is set if the attempt has waited for another lock object on its shared connection. The delay
@@ -300,7 +302,8 @@ impl<C: Clone> Acquire<C> {
         self.tried % self.addresses + 1 < self.addresses
     }
 
-    /// Counts a new connection. Returns whether the next one would go elsewhere.
+    /// Records that the acquire makes a new connection. Returns whether it has somewhere else to go if that fails: an address
+    /// that it has not tried, or a cluster's redirect that it may still follow.
     fn use_address(&mut self, settings: &Settings) -> bool {
         let goes_elsewhere = self.has_other_address() || self.hops < settings.hops;
         (self.tried, self.hops) = (self.tried % self.addresses + 1, self.hops.saturating_add(1));
@@ -380,7 +383,8 @@ impl<C: Clone> Acquire<C> {
                 _ => Next::Retry(cx.now),
             };
         }
-        // Our own old reservation may have refused us, or blocked the member ahead. If we gave up, nobody might get the lock.
+        // A reservation of this lock object's earlier attempt was still waiting to be removed. It may be the only reason for
+        // `Locked`, by blocking this attempt or the member ahead. So try again: if we gave up, nobody might get the lock.
         if error.status() == Status::Locked
             && cx.member.removals.may_have_blocked
             && self.wait.obstacle.is_none()
@@ -400,7 +404,8 @@ impl<C: Clone> Acquire<C> {
             return self.policy.postpone(error, cx.now + pause);
         }
         let status = error.status();
-        // Without these notices, the program would learn of the problem only at the end.
+        // Tell the program of a failure that is retried, unless it was just told of one with the same status. Otherwise it would
+        // learn of the problem only when the acquire ends.
         if matches!(next, Next::Retry(_)) && is_passing(status) {
             if !self.has_alternative && self.wait.stalled_by.replace(status) != Some(status) {
                 cx.notices.push_back(Notice::Stalled(error.clone()));

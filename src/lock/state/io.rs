@@ -129,7 +129,7 @@ pub enum Notice {
     Period(Storage),
     /// The program has not started its work under the lock, so the period is given back.
     Unused,
-    /// A verification has come back.
+    /// A health check that the program asked for has come back from the server.
     Verified,
     /// The holder needs another connection.
     Suspended(Loss),

@@ -39,7 +39,8 @@ pub struct Machine<C> {
     state: State<C>,
     pub(super) member: Member,
     expected: Expected,
-    /// When the latest back-off for a foreign member ends, and whether the next acquire still has to wait for that.
+    /// The end of the latest time for which this lock object had to stay off the lock channel, so that a foreign member could get
+    /// the lock. The flag is `true` until the next acquire begins, which then waits for that end if its timeout allows.
     turn: Option<(Instant, bool)>,
     pub(super) period: Option<Period>,
     pub(super) limit: Option<TimeLimit>,
@@ -174,7 +175,8 @@ impl<C: Clone> Machine<C> {
     /// Tells the next acquire what the client's recent acquires of this lock have found: waiters in the line, or several members.
     pub fn expect(&mut self, Contention { line, crowd }: Contention) {
         self.expected.line |= line;
-        // With `crowd`, an acquire that does not wait may give up without joining. It would miss a pause, or a period's end.
+        // If several members are expected (`crowd`), a try may give up without joining the lock channel. Do not allow that with
+        // `reconnect` or periods: without a join, the try would not learn of a pause, or of the end of a period.
         self.expected.crowd = crowd && !self.settings.reconnects() && !self.settings.has_periods;
     }
 
@@ -262,12 +264,14 @@ impl<C: Clone> Machine<C> {
             self.state = State::Releasing(Releasing::new(how, connection, returning));
             return Ok(Some(Job::Release(HoldId(attempt.hold))));
         };
-        // A holder that is away does not return. Its reservation keeps others out until it expires.
+        // The holder was away (without a connection), and trying to return. Stop that: its reservation keeps others out until it
+        // expires, so it need not be a member again.
         if let Some(returning) = returning {
             returning.give_up(connection.clone(), attempt, &mut self.outbox.chores);
         }
         if reason != Stay::Grace {
-            // A reader can hold again during its own period. Members that stay for its earlier holds can leave: this one stays.
+            // A reader can acquire and release again during its own period. Its earlier memberships may still be on the lock
+            // channel, to keep out clients that do not know periods. This membership takes over that task, so they can leave.
             self.end_lingering(now.instant);
         }
         self.late_leaves.push(LateLeave { connection, attempt, at, reason, grace_ends: None });
@@ -359,7 +363,8 @@ impl<C: Clone> Machine<C> {
         true
     }
 
-    /// Takes the result of [`Action::Resolve`]: the number of addresses. A late answer to an earlier look-up counts too.
+    /// Takes the result of the look-up of the server ([`Action::Resolve`]): how many addresses were found. A late answer to an
+    /// earlier look-up counts too. Returns `false` if neither an acquire nor a returning holder waits for one.
     pub fn resolved(&mut self, found: Result<usize>, now: Instant) -> bool {
         match &mut self.state {
             State::Acquiring(acquire)
@@ -392,7 +397,8 @@ impl<C: Clone> Machine<C> {
         }
     }
 
-    /// Notes that another connection has finished removing the entry of a [`Notice::Orphaned`].
+    /// Notes that the removal of a reservation or period has finished. The hold's own connection could not be relied on to remove
+    /// that entry, so a [`Notice::Orphaned`] has left the job to another connection.
     pub fn removed(&mut self, attempt: AttemptId, orphan: &Orphan, now: Now) -> bool {
         self.member.removals.end(orphan);
         matches!(orphan, Orphan::Reservation(_))
@@ -724,8 +730,8 @@ impl<C: Clone> Machine<C> {
         let grace_ends = match self.settings.timeouts {
             _ if self.settings.mutant == Some(Mutant::ExpireWithoutGrace) => now.instant,
             HoldTimeouts::Session { .. } => self.end_of_grace(now.instant),
-            // Without a session timeout, a loss has no grace, because waiters could reap the holder during it. At the time limit
-            // the holder is still connected, so it can keep the lock for the default grace.
+            // A lock without a session timeout normally has no grace, because waiters could reap a silent holder during it. This
+            // holder has only reached `hold_at_most` and is still connected, so it can keep the lock for the default grace.
             HoldTimeouts::Checks { .. } => now.instant + GRACE,
         };
         self.lose_and_stay(limit.loss(), grace_ends, self.lingers_until(now));
@@ -791,8 +797,9 @@ impl<C: Clone> Machine<C> {
         period.ends(now).filter(|_| is_needed || self.settings.lingers)
     }
 
-    /// Ends the period of a grant whose work has not started. Without `only`, the lock has to be held or lost. Returns `None` if
-    /// there is no period to end. Otherwise returns the call that removes it, or `Some(None)` if the hold has no connection.
+    /// Ends the period early, because the work that it was begun for has not started. `only` names the hold that is meant;
+    /// without it, the lock has to be held or lost at present. Returns `None` if there is no period to end. Otherwise returns the
+    /// action that removes it from the server, or `Some(None)` if the hold has no connection to send that on.
     pub fn give_period_back(
         &mut self,
         only: Option<HoldId>,

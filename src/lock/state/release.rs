@@ -12,9 +12,11 @@ use crate::protocol::hold::Storage;
 /// How the program ends a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// Never waits, and the result is not needed. The period can still be given back.
+    /// Does not wait for the server, and nobody needs the result, as when a lock is closed. The period of `hold_at_least` can
+    /// still be removed afterwards, if the program has not done its work.
     Abandon,
-    /// Never waits. The program's work has run, so the period stays.
+    /// Does not wait for the server. The program has done its work under the lock, so a period of `hold_at_least` stays and
+    /// cannot be given back.
     Unconfirmed,
     /// Waits for the server only if the lock may be lost. If no answer comes then, the lock counts as lost.
     Plain,
@@ -29,7 +31,8 @@ pub(super) struct Releasing<C> {
     pub(super) connection: C,
     /// Whether the server has confirmed the leave.
     pub(super) is_confirmed: bool,
-    /// Whether the holder was away. The release can make its try to return fail, which must not count as a loss.
+    /// Whether the holder was away when the release began. The release can make the pending return on a new connection fail, and
+    /// that failure must not count as a loss.
     pub(super) was_suspended: bool,
     /// The return that was under way. It is given up once the release is sent.
     returning: Option<Box<Return<C>>>,
@@ -58,16 +61,18 @@ impl<C> LateLeave<C> {
 /// Why a membership outlasts its hold.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stay {
-    /// The program may still be at work.
+    /// The program may still be working as if it had the lock, so the member keeps others out until the grace is over.
     Grace,
     /// The server has not confirmed that it stores the period, so only the membership keeps others out.
     ForPeriod,
-    /// The server stores the period. The membership is only needed against clients that do not know periods.
+    /// The server has stored the period. The member stays on the lock channel only to keep out clients that ignore periods, such
+    /// as portalocker.
     Lingering,
 }
 
 impl Stay {
-    /// Why a member stays during a period, given the server's answer to storing it.
+    /// Returns why a former holder stays on the lock channel while its period runs. That depends on whether the server has
+    /// confirmed that it stores the period.
     pub(super) fn in_period(storage: Option<Storage>) -> Self {
         if storage == Some(Storage::Stored) { Self::Lingering } else { Self::ForPeriod }
     }

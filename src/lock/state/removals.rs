@@ -4,7 +4,7 @@ use crate::connection::session::{AttemptId, Orphan, RequestEvent};
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Removals {
-    /// The latest attempt that removes its reservation on its own connection.
+    /// The latest attempt whose reservation is still being removed on the connection that the attempt itself has used.
     own: Option<AttemptId>,
     /// How many reservations and periods other connections still have to remove.
     reservations: u32,

@@ -22,7 +22,7 @@ pub(super) struct RetryPolicy {
     non_blocking: bool,
     started: Instant,
     deadline: Option<Instant>,
-    /// Extends the deadline for the first attempt.
+    /// The time limit of the first attempt, which may go on after the acquire's timeout while the server keeps answering.
     first: Option<FirstAttempt>,
     /// The timeout of an acquire with only one attempt. It counts from the start, and anew after each pause of a new master.
     patience: Duration,
@@ -46,7 +46,7 @@ struct FirstAttempt {
 }
 
 impl FirstAttempt {
-    /// By when the server has to have taken `steps` more steps.
+    /// The time limit for the next `steps` steps of the attempt. A step is, for example, a look-up or a reply.
     fn limit(self, steps: u32) -> Instant {
         self.end.min(self.stepped + self.step * steps)
     }
@@ -132,7 +132,8 @@ impl RetryPolicy {
         self.deadline.max(self.deadline.and(first))
     }
 
-    /// Whether the deadline has passed and only the first attempt is still allowed.
+    /// Whether the acquire's timeout has passed during its first attempt. That attempt may go on while the server keeps
+    /// answering, but no further one begins.
     pub fn is_late(&self, now: Instant) -> bool {
         self.first.is_some() && self.deadline.is_some_and(|deadline| now >= deadline)
     }
@@ -147,7 +148,8 @@ impl RetryPolicy {
         self.deadline.filter(|deadline| now < *deadline).or(self.limit())
     }
 
-    /// `at`, or the acquire's time limit if that is earlier. For a first attempt, that limit allows for `steps` more round trips.
+    /// Returns `at`, or the acquire's time limit if that is earlier. The first attempt may outlast the timeout while the server
+    /// keeps answering, so its limit leaves time for `steps` more round trips.
     pub fn bounded(&self, steps: u32, at: Instant) -> Instant {
         self.limit_of(steps).map_or(at, |limit| limit.min(at))
     }
@@ -177,7 +179,8 @@ impl RetryPolicy {
         if silent && brief && over {
             return Next::End(self.before.take().unwrap_or(error));
         }
-        // A single attempt that has met a pause tries again, because a further failover may have caused this error.
+        // An acquire with `Wait::Once` normally ends at its first error. But if it has met a new master's pause, it tries again,
+        // because another failover may have caused this error.
         let is_last = self.once && !at_once && self.pauses.latest_end().is_none();
         if over || !is_passing(error.status()) || is_last {
             return Next::End(error);

@@ -12,9 +12,11 @@ const COUNT_EVERY: Duration = Duration::from_millis(22);
 /// How long a contender waits for answers to its first ping before it asks again.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// How many waiters stay on the lock channel; the others wait in the line. A waiter from the line needs three round trips to join
-/// and ping, and a hand-over takes only one. So three have to be ready, or the lock would stand idle.
+/// and ping, and a hand-over takes only one. So three hand-overs can happen while one waiter joins. With fewer waiters ready, the
+/// lock would stand idle.
 const CHANNEL_WAITERS: u32 = 3;
-/// The server gets the unavailable timeout divided by this for each step of a first attempt. That should cover a round trip.
+/// In the first attempt of an acquire, the server has `unavailable_timeout / STEPS` for each step that it has to answer. That
+/// should be enough for one round trip.
 const STEPS: u32 = 4;
 /// The least time for an answer. A lost packet, which TCP sends again, must not look like a lost lock.
 const LEAST_ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -104,8 +106,9 @@ impl Settings {
         self.timing.unavailable.max(LEAST_ANSWER_LIMIT)
     }
 
-    /// For how long after the server's latest confirmation the lock is certainly held. Even waiters that ignore the announced
-    /// session timeout reap a member only after twice this time of silence.
+    /// For how long after the server's latest confirmation a check or a release may assume that the lock is held, without asking
+    /// the server. No waiter can have reaped the holder by then: even one that ignores the holder's announced time waits for
+    /// twice this long.
     pub(crate) fn doubtless_age(&self) -> Duration {
         self.timing.unavailable.min(self.timeouts.certain_for()) / 2
     }

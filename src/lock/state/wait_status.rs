@@ -111,13 +111,14 @@ impl WaitStatus {
         *self = Self { awaited_pause, stalled_by, has_waited, has_told_silence, ..Self::default() };
     }
 
-    /// A copy for a semaphore or a set. Its `pause_ends` is set only while a pause lasts, even if an earlier attempt has met it.
+    /// A copy of this status for the semaphore or lock set that the lock is part of. The copy's `pause_ends` is set only while a
+    /// new master's pause still lasts, whether the present attempt or an earlier one ran into it.
     pub(super) fn at(&self, now: Instant) -> Self {
         Self { pause_ends: self.known_pause(now).filter(|end| now < *end), ..self.clone() }
     }
 
-    /// The end of a pause that this attempt has met, even if it is over. Otherwise that of an earlier attempt's pause, until it
-    /// ends.
+    /// When a new master's pause ends. If the present attempt has run into a pause, this is its end, even if that has passed.
+    /// Otherwise it is the end of a pause that an earlier attempt ran into, if that is still to come.
     pub(super) fn known_pause(&self, now: Instant) -> Option<Instant> {
         self.pause_ends.or(self.awaited_pause.filter(|end| now < *end))
     }
@@ -153,7 +154,8 @@ impl WaitStatus {
             return pause_error(end.saturating_duration_since(now), settings.may_be_fixed);
         }
         let obstacle = self.obstacle.and_then(|obstacle| describe(obstacle, now));
-        // The holder of a semaphore's gate has no permit yet, and so cannot be the caller.
+        // `holder` may say that the calling program itself holds the lock. That would mislead for a semaphore's gate, whose
+        // holder is only the first waiter and has no permit yet.
         let holder =
             obstacle.as_deref().unwrap_or(if settings.is_gate { "somebody else" } else { holder });
         let (name, waited) = (settings.names.channel(), policy.elapsed(now).as_millis());
@@ -178,8 +180,9 @@ impl WaitStatus {
         Error::new(status, format!("{}{why}{hint}", failure.unwrap_or_default()))
     }
 
-    /// Whether an acquire gives up because of silent members. Once `ahead` is known, members that were late have answered after
-    /// all, so only a reap scan that has lasted a while counts.
+    /// Whether silent members are the reason why the acquire gives up. While it does not know its place in the queue (`ahead`),
+    /// an unanswered ping is enough. Once it does, all members have answered at some time, even if late. Then only a reap scan
+    /// that has run for half the unavailable timeout shows that one is silent.
     pub(super) fn blames_silence(&self, settings: &Settings, now: Instant) -> bool {
         match self.ahead {
             Some(_) => self.has_scanned(settings.timing.unavailable / 2, now),

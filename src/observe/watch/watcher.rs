@@ -13,8 +13,8 @@ use crate::protocol::{HolderId, Mode, Names};
 use crate::redis::resp::{Answer, Commands, Frame, Reply};
 use crate::redis::server::BlockingConnection;
 
-/// The number in the name of the channel on which watchers report. Response channels of pings are named in the same way, but
-/// never get this number.
+/// The number in the name of the channel on which the watchers of a lock tell each other who leads. The channels for pongs are
+/// named by numbers too, but never get this one, so the names cannot collide.
 const WATCHERS: u128 = u128::MAX;
 /// The time between two pings.
 pub(super) const EVERY: Duration = Duration::from_millis(250);
@@ -35,11 +35,13 @@ pub(super) struct WatcherId(HolderId);
 
 impl WatcherId {
     pub(super) fn draw() -> Self {
-        // Swap the bytes, so that the random half of the id comes first: `delay` uses the first 32 bits.
+        // `delay` takes its random number from the first 32 bits of the id, where `unique_id` has the time. Reverse the bytes, so
+        // that the random half comes first. Otherwise all watchers would get the same delay.
         Self(HolderId(unique_id().swap_bytes()))
     }
 
-    /// This watcher's part of [`SPREAD`]. Short delays are rare, so that few watchers take over at the same time.
+    /// How much longer this watcher waits before it replaces the one that pings the lock, once that one's reports stop: a random
+    /// part of [`SPREAD`]. Short delays are rare, so that few watchers start to ping at the same time.
     pub(super) fn delay(self) -> Duration {
         let share = f64::from((self.0.0 >> 96) as u32) / f64::from(u32::MAX);
         SPREAD.mul_f64(share.powf(0.2))
@@ -69,7 +71,7 @@ pub(super) struct Watcher<'a> {
     owed_since: Option<Instant>,
     /// The id of the writer's reservation at the latest ping.
     reservation: Option<HolderId>,
-    /// The connection that `look_for` has asked about, until the server replies.
+    /// The connection of a silent leader, while `look_for` waits for the server to say whether it is still on the lock channel.
     sought: Option<u128>,
 }
 

@@ -56,7 +56,8 @@ impl Contender {
     pub(super) fn run_out(&mut self, now: Time) {
         let Some(waiting) = self.waiting_mut() else { return };
         let Probe::Open(open) = &mut waiting.probe else { return };
-        // The echo (the own ping coming back) may be lost. So the server's count of the receivers also proves the delivery.
+        // The members count as late only if the server has delivered the ping. The echo proves that, but may be lost, so the
+        // server's count of the receivers is accepted as proof too.
         if open.is_delivered() {
             waiting.late_since.get_or_insert(now);
             return self.ask_again(now);
@@ -67,9 +68,10 @@ impl Contender {
         (waiting.late_since, waiting.hurried_since) = (None, None);
     }
 
-    /// Returns when to ping again early, if only members that have sent `left` are silent. A `left` cannot replace an answer,
-    /// because members that were not counted send one too. The short wait lets the leavers' answers arrive. A waiter on a visit
-    /// from the line does not ping early: it wants no grant, and each new ping would put off its reap scan.
+    /// Returns when to ping again early. That is due if the missing pongs may all be those of members that have announced their
+    /// leave (a `left` event). Such an event cannot count as a pong, because members that never got the ping send one too. The
+    /// short wait before the new ping lets pongs arrive that are still on their way. A waiter on a visit from the line does not
+    /// ping early: it wants no grant, and each new ping would put off its reap scan.
     pub(super) fn due_hurry(&self, waiting: &Waiting, open: &Open) -> Option<Time> {
         let moment = (self.round_trip / 2).min(self.timing.ask_again / 4);
         (waiting.hurries < HURRIES && open.awaits_only_leavers() && !self.line.is_visiting())
@@ -170,7 +172,7 @@ impl Contender {
             return self.ask(now);
         }
         open.echoed = true;
-        // No member received the ping before this moment, however long the server held it back.
+        // Start the members' time to answer at the echo. The server may have delayed the ping, and they have only just got it.
         open.at = now;
         waiting.needs_new_ping = false;
         if !keep {
@@ -190,7 +192,8 @@ impl Contender {
         }
         if let Probe::Open(open) = &mut waiting.probe {
             if !open.echoed && !early {
-                // No member has received the ping yet. So this is not an answer to it, and must not count as one.
+                // The ping's echo has not come back yet, and the server sends the echo before any real pong. So this message is
+                // not an answer to the ping, and must not count as one.
                 return;
             }
             let reads = matches!(record.standing, Standing::Queue { wants: Mode::Shared, .. });
@@ -238,7 +241,8 @@ impl Contender {
                 return self.back_off(Comeback::As(self.id));
             }
             Count::Unknown => {
-                // Ask all members from now on. The reply to `PUBLISH` then says how many have to answer, without a further count.
+                // The server's count is unusable. So ping all members from now on, and not only the writers. The reply to
+                // `PUBLISH` then says how many have to answer, and no separate count is needed.
                 (self.miscounted, self.precision) = (true, Precision::Plain);
                 return self.ask(now);
             }
@@ -286,16 +290,20 @@ impl Contender {
     }
 }
 
-/// The time between two counts while nothing changes, as a multiple of `count_every`. With the usual
-/// timing it is longer than the time between two pings of the first waiter.
+/// Waiters count the members regularly, to notice a crash. This is the time between two counts of a waiter that is not the first,
+/// once the queue has not changed for long, as a multiple of `count_every`. With the usual timing the first waiter pings more
+/// often than that, and each of its pings puts off the count.
 const COUNTS_AT_REST: u32 = 75;
 
-/// The first waiter's time between two counts is the time that it has waited, divided by this.
+/// The first waiter regularly counts the members, to notice a holder that has died. The time between two counts grows with its
+/// wait: it is the time waited so far, divided by this.
 const WAIT_PART: u32 = 100;
 
-/// The counts by which a waiter notices a member that has gone without a `left` event (rule 6).
+/// A member that crashes does not announce that it has left. To notice that, a waiter counts the subscribers of the lock channel
+/// from time to time (rule 6 of the protocol).
 impl Contender {
-    /// Tells whether the contender has waited for so long that it counts less often than at first.
+    /// A waiter counts the members from time to time, to notice a crash. Tells whether it has waited for so long that it does
+    /// this less often than at first.
     pub fn is_standby(&self, now: Time) -> bool {
         let is_long = |waiting: &Waiting| {
             now.saturating_sub(waiting.since) / WAIT_PART > self.timing.count_every
@@ -320,8 +328,9 @@ impl Contender {
         }
     }
 
-    /// Returns the time between two counts of the first waiter. All readers that wait for the same writer are first, so a reader
-    /// counts less often the more readers came before it. A reader in a reap scan does not slow down: its counts drive the scan.
+    /// Returns how long the first waiter waits between two counts of the members, by which it notices a crash. All readers that
+    /// wait for the same writer are first, so each counts less often the more readers came before it. A reader in a reap scan
+    /// does not slow down, because the scan moves on with its counts.
     pub(super) fn first_waiters_gap(&self, waiting: &Waiting) -> Time {
         let part = waiting.counted_at.saturating_sub(waiting.since) / WAIT_PART;
         let ahead = if self.is_scanning() { 0 } else { waiting.readers_ahead.unwrap_or(0) };
@@ -329,7 +338,8 @@ impl Contender {
         part.max(least).min(self.timing.check_interval)
     }
 
-    /// Tells a reader how many other readers wait. The number affects only when it counts and scans, never who gets the lock.
+    /// Tells a reader how many other readers wait. The more there are, the less often it counts the members, and the later it may
+    /// begin a reap scan. That keeps a crowd of readers from all doing the same work. The number never affects who gets the lock.
     pub fn note_other_readers(&mut self, others: u32) {
         if let Some(waiting) = self.waiting_mut() {
             waiting.other_readers = others;
@@ -389,8 +399,8 @@ impl Contender {
             return self.broken("the server counts no subscriber, but this client is subscribed");
         }
         let misses_somebody = self.waiting().is_some_and(|waiting| match &waiting.probe {
-            // If one count includes the readers and the other does not, they cannot be compared. The new count was then requested
-            // for the previous ping.
+            // Compare this count with the ping's own count only if both include the readers, or both leave them out. If they
+            // differ in that, this count was requested for the previous ping, and says nothing about the present one.
             Probe::Open(open) => open.audience == audience && open.misses_somebody(members),
             Probe::Resolved { .. } => members < known as u64 + 1,
         });
@@ -402,29 +412,34 @@ impl Contender {
     }
 }
 
-/// If two clocks differ by less than this, the ids decide the order.
+/// An id begins with the time at which it was made, and waiters are served in the order of their ids. Another host's clock counts
+/// as ahead only if its id lies more than this far in the future. Smaller differences are not corrected.
 const CLOCKS_AGREE: Time = Time::from_millis(10);
 
-/// The order of arrival among hosts whose clocks differ (section 3, "Ids and clocks").
+/// Keeps waiters in their order of arrival even if the clocks of their hosts differ. Waiters are ordered by their ids, and an id
+/// has the time of arrival by its own host's clock.
 impl Contender {
-    /// Records what a waiter's pong says about the order. That waiter came before the contender, unless its ticket is higher.
+    /// Records the id in another waiter's pong, so that waiters keep their order: on the lock channel, the lower id goes first.
+    /// The other waiter counts as having come before this contender, unless its ticket is higher.
     fn note_order(&mut self, record: &Record) {
         let (MemberId::Hex(id), Standing::Queue { wants, state: State::Waiting }) =
             (&record.id, record.standing)
         else {
             return;
         };
-        // A called waiter joins with a higher id than the one recorded here. So record only writers with a ticket. One without
-        // may be a newcomer on its way to the end of the line, and its high id would make the called waiter lose its place.
+        // On the lock channel, the lower id comes first. A waiter that is called from the line joins with a higher id than the
+        // one recorded here. So record only writers with a ticket. One without may be a newcomer on its way to the end of the
+        // line, and its high id would put the called waiter behind later arrivals.
         if wants == Mode::Exclusive && record.ticket.is_some() {
             self.line.note_member(*id);
         }
         if self.ticket().is_none_or(|own| record.ticket < Some(own)) {
             self.latest_earlier = self.latest_earlier.map(|latest| latest.max(*id));
         }
-        // A waiter with a far lower ticket can have a higher id if the waiters in between crashed before they passed that id on.
-        // The contender then rejoins with a still higher id, to keep the order. If the tickets are close, it accepts the wrong
-        // order, because a newcomer could pass it during the rejoin.
+        // On the lock channel the lower id comes first, so each called waiter joins with a higher id than those before it. If
+        // waiters crashed before passing on the highest id, a waiter with a far lower ticket can have a higher id than this
+        // contender. The contender then rejoins with a still higher id, so as not to overtake it. If the tickets are close, it
+        // accepts the wrong order, because a newcomer could pass it during the rejoin.
         let between =
             record.ticket.zip(self.ticket()).map_or(0, |(its, own)| own.0.saturating_sub(its.0));
         let is_far_ahead = between > u64::from(self.timing.seats());
@@ -433,9 +448,10 @@ impl Contender {
         }
     }
 
-    /// Returns a higher id for the contender if its present id would let it overtake a waiter that answered its first ping, and
-    /// so came earlier. That happens if the waiter's id is higher and lies in the future by this host's clock, or if its id is
-    /// higher although its ticket is far lower.
+    /// Returns a higher id for the contender if its present one would let it overtake a waiter that came earlier. The lowest id
+    /// gets the lock first, and ids begin with the time, so clocks that differ can upset the order. This looks for a waiter that
+    /// has answered the contender's first ping and still has a higher id. Either the time in that id lies in the future by this
+    /// host's clock, or a far lower ticket shows that the waiter came first.
     fn behind_earlier(&mut self, now: Time) -> Option<HolderId> {
         let latest = Some(self.latest_earlier.take()?)
             .filter(|latest| *latest > self.id && self.clock_before(now, *latest).is_some());

@@ -13,7 +13,7 @@ pub enum Input {
     Joined {
         /// The subscribers of the lock channel, this contender included. A reader does not count the other readers.
         members: u64,
-        /// The members, without the readers that use portalock.
+        /// The number of members that are writers or foreign members. Only portalock's own readers are left out.
         writers: u64,
         /// The number of waiters in the line, at the same moment.
         line: u64,
@@ -42,7 +42,7 @@ pub enum Input {
         /// The answer.
         record: Record,
     },
-    /// A message on the events channel.
+    /// A message on the lock's events channel: a member has left, or all waiters have to back off for foreign members.
     Event(Event),
     /// The server has executed the own ping `number`.
     Asked {
@@ -70,7 +70,7 @@ pub enum Input {
     LongSilent(Suspect),
     /// The message of an [`Output::Verify`] has come back.
     Healthy {
-        /// The number of the verification.
+        /// The number that the message was sent with. It shows which health check has come back.
         number: u32,
     },
     /// The reply to [`Output::Count`].
@@ -80,9 +80,9 @@ pub enum Input {
         /// The members that were counted.
         audience: Audience,
     },
-    /// The reply to [`Output::LookForTurn`].
+    /// The reply to [`Output::LookForTurn`]: how many waiters back off at present, so that a foreign member can get the lock.
     TurnSeen {
-        /// The number of waiters that back off for the turn of foreign members.
+        /// How many waiters are backing off from the lock channel, so that foreign members can get the lock.
         waiters: u64,
     },
     /// The time of a timer has come.
@@ -118,11 +118,12 @@ pub enum Output {
         /// Whether to subscribe to the seats, too.
         seated: bool,
     },
-    /// Subscribe to the seats. [`Leave`](Output::Leave) ends that, unless the contender backs off.
+    /// Take a seat, by subscribing to the channel whose subscribers count as seated. [`Leave`](Output::Leave) ends that
+    /// subscription, unless the contender only backs off.
     TakeSeat,
     /// Unsubscribe from the seats, after the contender has backed off.
     DropSeat {
-        /// Whether [`Input::Unsubscribed`] has to follow.
+        /// Whether the contender waits for the server's confirmation. It then has to be given [`Input::Unsubscribed`].
         confirm: bool,
     },
     /// Leave the lock channel for the line: unsubscribe from all channels, and clear the name of the connection.
@@ -151,7 +152,8 @@ pub enum Output {
     AskAlive,
     /// Subscribe to the response channel with this token, and ping the lock channel as an observer does.
     AskHolder(u128),
-    /// Unsubscribe from the response channel of [`AskHolder`](Self::AskHolder), which has this token.
+    /// Unsubscribe from the response channel with this token. [`AskHolder`](Self::AskHolder) has subscribed to it, to learn
+    /// whether the lock is held without joining.
     StopAskingHolder(u128),
     /// Publish a ping, and count its receivers.
     Ask {
@@ -159,19 +161,23 @@ pub enum Output {
         number: u32,
         /// Whether to count and publish in one step ([`Count::Exact`]).
         exact: bool,
-        /// Whether to subscribe to the response channel first, in the same pipeline. Otherwise the join has done so.
+        /// Whether to subscribe to the ping's response channel just before publishing the ping. `false` if the join has already
+        /// subscribed to it.
         subscribe: bool,
-        /// The pings whose response channels are to be unsubscribed after that.
+        /// The numbers of earlier pings whose answers are no longer needed. Unsubscribe from their response channels after the
+        /// subscription for this ping.
         drop: Vec<u32>,
-        /// The members that have to answer and are counted. For [`Audience::Writers`] the count is exact.
+        /// Which members have to answer the ping, and are counted. With [`Audience::Writers`], the server always counts and
+        /// publishes in one step.
         audience: Audience,
     },
-    /// Ask for the members of the lock channel, by the names of their connections. The list may
-    /// lack members that have not told the id of their connection.
+    /// List the connections whose names show that they are members of the lock channel. A member can be missing if it has not
+    /// told the others the server's id of its connection.
     ListMembers,
-    /// Search for members that [`ListMembers`](Self::ListMembers) lacks. This comes after each count while one is missing.
+    /// Search for silent members that are missing from the reply to [`ListMembers`](Self::ListMembers). The contender repeats
+    /// this after each count of the members, for as long as one is missing.
     FindMembers,
-    /// Count the presence channels of these connections.
+    /// Ask the server which of these connections are members of this lock, by counting their presence channels.
     CheckPresence(Vec<Suspect>),
     /// Note on the server that this connection is silent, unless there is such a note.
     Note {
@@ -184,8 +190,8 @@ pub enum Output {
     Reap(Suspect),
     /// Ask for the number of subscribers of the lock channel. With [`Audience::Writers`] the other readers are not counted.
     Count(Audience),
-    /// Count the waiters that leave the lock channel to foreign members
-    /// ([`Contender::gives_turn`](super::Contender::gives_turn)).
+    /// Count the waiters that are backing off, so that foreign members get their turn at the lock
+    /// ([`Contender::gives_turn`](super::Contender::gives_turn)). If there are any, that turn is still going on.
     LookForTurn,
     /// Answer a ping.
     Pong {
@@ -196,7 +202,7 @@ pub enum Output {
     },
     /// The contender holds the lock from now on.
     Granted,
-    /// The probe is resolved, and other members are ahead: the contender has to wait.
+    /// All members have answered the ping, and some are ahead of the contender, so it has to wait.
     Queued {
         /// The number of waiters ahead, without the holders.
         ahead: usize,
@@ -204,10 +210,11 @@ pub enum Output {
     /// The waiter has left the line, so its reported place no longer holds, and the lock may be free. The acquire must wait for
     /// [`Queued`](Output::Queued) or a grant even past its timeout, just as it waits for the answers to its first ping.
     Unqueued,
-    /// Remember whether there is a line. The next acquire of this lock object has to use
-    /// [`expecting_line`](super::Contender::expecting_line) if there is one.
+    /// Remember whether waiters are in the line. If so, create the next contender of this lock object with
+    /// [`expecting_line`](super::Contender::expecting_line), so that it draws a ticket first instead of joining the lock channel.
     MetLine(bool),
-    /// Remember whether the client's next tries have to use [`expecting_crowd`](super::Contender::expecting_crowd).
+    /// Remember whether the lock is crowded. If so, the client's next tries (acquires that do not wait) have to ask the holder
+    /// before they join, by [`expecting_crowd`](super::Contender::expecting_crowd).
     MetCrowd(bool),
     /// Send a message to the own response channel. It has to come back.
     Verify {
@@ -222,11 +229,11 @@ pub enum Output {
     /// Leave the lock channel. In one pipeline: unsubscribe from all channels, publish the `left`
     /// event, and clear the name of the connection.
     Leave,
-    /// It is the turn of foreign members. The next acquire of this lock object has to wait until
-    /// then. After that it has to use [`expecting_turn`](super::Contender::expecting_turn) for a
-    /// while.
+    /// The waiters back off for a while (a "turn"), so that foreign members can get the lock. The next acquire of this lock
+    /// object has to wait until the turn ends. For a while after that, it has to use
+    /// [`expecting_turn`](super::Contender::expecting_turn), which checks for a further turn before the join.
     BackOff {
-        /// The end of the turn.
+        /// Until when the lock is left to the foreign members.
         until: Time,
     },
     /// Offer a turn to the foreign members: publish [`Event::Turn`], unless other members have done
@@ -252,7 +259,8 @@ pub enum Phase {
     DrawingTicket,
     /// The contender is off the lock channel, until the line lets it come.
     InLine,
-    /// The leave pipeline is under way. The contender backs off for a foreign member, and will come back.
+    /// The contender is leaving the lock channel and will join again, for example so that a foreign member can get the lock. The
+    /// server has not confirmed the leave yet.
     BackingOff,
     /// The contender is off the lock channel, and will come back.
     BackedOff,
@@ -315,7 +323,8 @@ pub struct Suspect {
 }
 
 impl Suspect {
-    /// Returns the id in the name of the connection, which is the token of its presence channel.
+    /// Returns the id in the name of the connection. If the connection has a presence channel, that channel's name contains this
+    /// id too. `None` for portalocker 3.2.0 and older, whose connection names have no id.
     pub fn id(&self) -> Option<u128> {
         match self.known_by {
             KnownBy::Member(HolderId(id)) | KnownBy::SharedConnection(SharedConnectionId(id)) => {
@@ -346,7 +355,7 @@ impl Suspect {
     }
 }
 
-/// What the name of a connection says.
+/// Whose connection this is, as far as its name (`CLIENT SETNAME`) shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum KnownBy {
     /// The name of one member.

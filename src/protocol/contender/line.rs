@@ -23,10 +23,11 @@ const HASTY: Time = Time::from_millis(800);
 /// A "look" is a call that a waiter repeats on a timer, in case all writers with seats have crashed. The shortest time between
 /// two looks is this, multiplied by the length of the line.
 const LOOK_EACH: Time = Time::from_millis(20);
-/// The longest time between two looks is 1 to 1.5 times this, and twice that in a long line.
+/// A waiter in the line repeats its call on a timer, in case all writers with seats have crashed. The longest time between two
+/// such calls is 1 to 1.5 times this, and twice that in a long line.
 const LOOK_EVERY: Time = Time::from_secs(1);
-/// The time between a waiter's liveness checks is at most `unavailable` plus 1 to 1.5 times this, however long the line is. The
-/// waiter cannot leave the checks to the others in the line, because they may all be dead.
+/// Limits the time between two liveness checks of one waiter: at most the unavailable timeout plus 1 to 1.5 times this value,
+/// however long the line is. A waiter cannot rely on the checks of the others in the line, because they may all be dead.
 const ASK_EVERY: Time = Time::from_secs(3);
 /// A line with more waiters than this is long. Each of its waiters checks less often, because another one will notice a fault.
 const SHORT: u32 = 32;
@@ -34,11 +35,12 @@ const SHORT: u32 = 32;
 const LEAST_GUESS: u32 = 40;
 /// If called waiters do not come, the next call skips them and calls twice as many, up to this number.
 const WIDEST: u32 = 256;
-/// Under overload, waiters are called until this many times the usual number of seats are taken. See `Line::exit`.
+/// Under overload, a writer whose timeout came soon after it got its seat calls two waiters, even if all usual seats are taken.
+/// That stops when this many times the usual number of seats are taken.
 pub(super) const WIDENING: u32 = 8;
 /// The average number of waiters in a long line that are chosen by lot to visit the lock channel if no holder answers.
 const VISITORS: u32 = 4;
-/// A call searches at least so many tickets below the caller's own.
+/// A call looks for waiters at least this many tickets below the caller's own. It may miss a waiter with a lower ticket.
 const REACH: u64 = 4 << 16;
 
 type Outputs = VecDeque<Output>;
@@ -48,7 +50,8 @@ type Outputs = VecDeque<Output>;
 pub(super) struct Line {
     pub(super) ticket: Option<Ticket>,
     place: Place,
-    /// The latest call. The next call copies its `after` and `passed`.
+    /// The latest call that this acquire has sent. The next call copies two things from it: the id after which the called waiter
+    /// has to join, and which waiters to skip because they did not come when called.
     call: Call,
     /// The number of seats on the lock channel.
     seats: u32,
@@ -71,11 +74,12 @@ pub(super) struct Line {
 enum Place {
     /// Neither in the line nor on a seat.
     Outside,
-    /// See [`Line::is_overdue`].
+    /// The acquire may skip the line, because its ticket is lower than all tickets there. See [`Line::is_overdue`].
     Overdue,
     /// In the line. The value is boxed, because a holder has none, and there may be many holders.
     Standing(Box<LineWait>),
-    /// The waiter has left the line because its timeout is near. It still follows a call that was under way when it left.
+    /// The waiter has left the line because its timeout is near. The server may have called it to a seat just before, so it still
+    /// joins if that call arrives. `ahead` is the number of waiters that were before it.
     OutOfTime { ahead: usize },
     /// The waiter looks for silent members on the lock channel, without a seat.
     Visiting,
@@ -101,7 +105,7 @@ struct LineWait {
     told: Option<usize>,
     /// The seats that are taken, by the latest reply.
     seats_taken: u32,
-    /// How many of those seats have a waiter, and not the holder.
+    /// How many of the taken seats belong to waiters. The holder's seat is not counted.
     seated_waiters: u32,
     /// The number of members of the lock channel, by the latest reply.
     members: u32,
@@ -163,19 +167,21 @@ impl Line {
         self.length == 0 || ticket.is_none() || ticket == self.ticket.map(Ticket::next)
     }
 
-    /// Records a member that comes before all waiters in the line.
+    /// Records the id of a member that is ahead of all waiters in the line. Members are served in the order of their ids, so
+    /// later calls tell the called waiter to join with a higher one.
     pub(super) fn note_member(&mut self, id: HolderId) {
         self.call.come.after = self.call.come.after.max(id);
     }
 
-    /// Tells whether the acquire may skip the line, because its ticket is lower than all tickets there. It drew that ticket
-    /// early, and then waited for other acquires of its own client.
+    /// Tells whether the acquire may skip the line, because its ticket is lower than all tickets there. That happens if it drew
+    /// its ticket early, and then waited for other acquires of its own client while later waiters entered the line.
     pub(super) fn is_overdue(&self) -> bool {
         matches!(self.place, Place::Overdue)
     }
 
     pub(super) fn enter(&mut self, now: Time, waiter: Waiter, out: &mut Outputs) {
-        // A visitor may have missed its call. With `Cause::Entered` the server would not repeat that call in a long line.
+        // A waiter that comes back from a visit may have been called while it was gone, so that call has to be repeated. It must
+        // not use `Cause::Entered`, for which the server calls nobody if the line is long.
         let cause = if self.is_visiting() { Cause::Other } else { Cause::Entered };
         let standing = LineWait {
             waiter,
@@ -192,20 +198,22 @@ impl Line {
         self.call(now, cause, out);
     }
 
-    /// Sends a call that calls nobody, ahead of all other outputs. The reply has the length of the line, and its first ticket if
-    /// fewer than twice the usual number of seats are taken.
+    /// Asks the server about the line, by a call that brings no waiter to a seat. It is sent before all other pending outputs.
+    /// The reply has the length of the line. It also has the first waiter's ticket, if fewer than twice the usual number of seats
+    /// are taken.
     pub(super) fn count(&mut self, now: Time, out: &mut Outputs) {
         self.send(now, Call { count: 0, ..self.one_for(self.seats.saturating_mul(2)) }, out);
         out.rotate_right(1);
     }
 
-    /// Tells whether the latest call was that of [`count`](Self::count).
+    /// Tells whether the latest call only asked for the line's length and first ticket, and brought nobody to a seat.
+    /// [`count`](Self::count) sends such calls.
     fn has_counted(&self) -> bool {
         self.call.count == 0
     }
 
-    /// Leaves the line for a seat. The contender has to join with a higher id than the result, and then call
-    /// [`has_joined`](Self::has_joined).
+    /// Leaves the line for a seat. Members are served in the order of their ids, so the contender has to join with a higher id
+    /// than the returned one. Then it has to call [`has_joined`](Self::has_joined).
     pub(super) fn follow(&mut self, come: Come, out: &mut Outputs) -> HolderId {
         if self.is_standing() {
             out.push_back(Output::LeaveLine { confirm: false });
@@ -217,13 +225,15 @@ impl Line {
         self.call.come.after
     }
 
-    /// Begins a visit to the lock channel. The join subscribes to the line again, so the place is kept.
+    /// Begins a visit to the lock channel. The waiter unsubscribes from the line's channels here, but its join subscribes to them
+    /// again, so it keeps its place in the line.
     pub(super) fn visit(&mut self, out: &mut Outputs) {
         out.extend([Output::LeaveLine { confirm: false }, Output::Unqueued]);
         (self.place, self.awaited) = (Place::Visiting, None);
     }
 
-    /// Calls the next waiter if a seat is free. Otherwise that waiter is told `id`, and will join with a higher one.
+    /// Records that this writer has joined the lock channel with `id`, and calls the next waiter in the line if a seat is free.
+    /// If none is, the call only tells that waiter `id`. It will then join with a higher id, and so come after this writer.
     pub(super) fn has_joined(&mut self, now: Time, id: HolderId, out: &mut Outputs) {
         self.note_member(id);
         self.call(now, Cause::Joined, out);
@@ -241,11 +251,12 @@ impl Line {
         self.send(now, Call { cause, ..self.one_for(self.seats) }, out);
     }
 
-    /// Ends the acquire's part in the line. A writer that gives up its seat or its place sends a call, because the seat is free,
-    /// or because an earlier call may have gone to this writer and would be lost.
+    /// Ends the acquire's part in the line. A writer that gives up its seat calls the next waiter to it. One that leaves the line
+    /// sends a call too, because an earlier call may have gone to this writer and would be lost.
     ///
-    /// Under overload each waiter is called just before it gives up, and none stays long enough to get the lock or to reap. So a
-    /// writer whose seat `was_wasted` in that way calls two waiters, until the calls reach waiters that have more time.
+    /// Under overload each waiter gets its seat just before its timeout, too late to get the lock or to reap. `was_wasted` says
+    /// that this has happened to this writer. It then calls two waiters, so that the calls soon reach waiters with more time
+    /// left.
     pub(super) fn exit(&mut self, now: Time, was_wasted: bool, out: &mut Outputs) {
         let may_be_called = matches!(self.place, Place::OutOfTime { .. }) && self.unanswered > 0;
         if self.is_seated() && self.ticket.is_some() && was_wasted {
@@ -277,7 +288,9 @@ impl Line {
     ) -> Option<Come> {
         self.unanswered = self.unanswered.checked_sub(1)?;
         if let (Place::OutOfTime { ahead }, 0) = (&self.place, self.unanswered) {
-            // A call for this waiter would have arrived before this reply. Report its place, so that the acquire can time out.
+            // The waiter's time is up, and the server has answered all its calls. If anybody had called it to a seat, that
+            // message would have arrived before this reply. So it still has to wait: report its place in the queue, without which
+            // the acquire would not time out.
             out.push_back(Output::Queued { ahead: *ahead });
         }
         let Some(front) = front else { return self.is_standing().then_some(Come::UNCALLED) };
@@ -311,7 +324,8 @@ impl Line {
         let crowding = self.crowding();
         let Place::Standing(standing) = &mut self.place else { return None };
         if standing.told.is_none() {
-            // Only a long line needs visits. In a short one, waiters get a seat early enough to finish a reap scan there.
+            // Decide whether this waiter may visit the lock channel to reap silent members. In a long line, about `VISITORS`
+            // waiters are chosen at random. A short line needs none: its waiters get a seat early enough to finish a reap scan.
             standing.may_visit &= self.length > self.seats.saturating_mul(4)
                 && standing.waiter.jitter < (VISITORS << 16) / self.length;
         }
@@ -339,7 +353,9 @@ impl Line {
         (self.length - self.length / 8).max(LEAST_GUESS)
     }
 
-    /// Tracks the called waiters, and calls later ones if they do not come in time. Returns `true` if they have come or gone.
+    /// Checks whether the waiters that were called to a seat have left the line. If they have not done so in time, skips them and
+    /// calls more of the waiters behind them. Returns `true` once they are no longer the called ones, because they have joined or
+    /// given up.
     fn watch(&mut self, now: Time, called: Option<Called>, out: &mut Outputs) -> bool {
         let Some(awaited) = self.awaited else {
             let count = self.call.count;
@@ -360,21 +376,26 @@ impl Line {
         stays.is_none()
     }
 
-    /// Makes sure that calls reach this waiter even if its ticket is from a counter that was lost or is in another database.
+    /// Compares this waiter's ticket with the server's counter of tickets. The two can be far apart if the ticket was drawn from
+    /// a counter that has since been lost, or from one in another database. Calls might then never reach this waiter, so it takes
+    /// a lower ticket if its own is too high, and sends a call itself if it is too low.
     pub(super) fn on_counter(&mut self, now: Time, counter: Counter, out: &mut Outputs) {
         let Some(own) = self.ticket.filter(|_| self.is_standing()) else { return };
         let (latest, waiters) = (counter.latest.0, u64::from(counter.waiters.get()));
         if own.0 >= latest.saturating_add(waiters) {
-            // The ticket is so high that every newcomer would come first, so take a lower one. Tickets only ever fall, so two
-            // counters cannot move a waiter back and forth. The remainder gives neighbours different tickets.
+            // This ticket is so far above the server's counter that every newcomer would come first, so take a lower one. A
+            // waiter's ticket only ever falls, so two counters cannot move it back and forth. Adding the remainder keeps waiters
+            // with neighbouring tickets from taking the same new one.
             self.ticket = Some(Ticket(latest + own.0 % waiters));
-            // Forget the waiters that were passed over: their range might include the new ticket, which would then not be called.
+            // Calls skip a range of tickets whose waiters were called and did not come. Forget that range: it might include the
+            // new ticket, and this waiter would then not be called.
             (self.call.come.passed, self.awaited) = (None, None);
             out.push_back(Output::MoveInLine { from: own });
             self.call(now, Cause::Other, out);
         } else if latest.saturating_sub(own.0) > REACH {
-            // The ticket is so low that the calls of the writers with seats may not find it. So call one waiter from here, even
-            // if the usual seats are taken. That waiter then calls the next.
+            // Calls search only a limited range of tickets, and this one is so far below the counter that the calls of seated
+            // writers may miss it. So this waiter itself calls one waiter, even if the usual seats are all taken. The called
+            // waiter then calls the next.
             self.send(now, self.one_for(self.seats.saturating_mul(2)), out);
         }
     }
@@ -406,10 +427,12 @@ impl Line {
         }
     }
 
-    /// Returns whom the liveness check asks, and the ticket or the block of 16 tickets on whose channel they answer.
+    /// Returns which members the liveness check asks, and the channel on which they answer: that of the waiter's own ticket, or
+    /// that of the block of 16 neighbouring tickets.
     ///
-    /// After `unavailable` in the line, the answers go to the block. So one check serves 16 waiters, and each of them still
-    /// checks by itself if no answers come. If there are many members, only writers are asked, to avoid a flood of pongs.
+    /// Once the waiter has been in the line for the unavailable timeout, the answers go to the block. One check then serves up to
+    /// 16 waiters, and each still checks by itself if it hears no answers. If there are many members, such a check asks only
+    /// writers, to avoid a flood of pongs.
     pub(super) fn question(&self) -> Option<(Audience, Ticket)> {
         let own = self.ticket?;
         Some(match self.standing() {
@@ -439,14 +462,16 @@ impl Line {
     pub(super) fn on_timer(&mut self, now: Time, timer: Timer, out: &mut Outputs) -> Option<Come> {
         let is_untold = self.standing().is_some_and(|standing| standing.told.is_none());
         match (timer, &mut self.place) {
-            // Nobody ahead has shown a sign of life, so no place in the queue was reported, and without that report the acquire
-            // cannot time out. So the waiter joins without a call, to see whether the lock is held at all.
+            // The acquire cannot time out before it has been told its place in the queue. That has not happened, because no
+            // member ahead has shown a sign of life. So the waiter joins the lock channel without being called, to see whether
+            // the lock is held at all.
             (Timer::Call | Timer::LivenessCheck, _) if is_untold => return Some(Come::UNCALLED),
             (Timer::Call, _) => {
                 self.awaited.iter_mut().for_each(|awaited| awaited.since = None);
                 self.send(now, self.one_for(self.call.seats), out);
             }
-            // A writer with a seat calls when it leaves. So this call has to act only if no seat is taken.
+            // A writer that leaves its seat calls the next waiter itself. So this periodic call is only a fallback: `one_for(1)`
+            // brings a waiter only if no seat is taken.
             (Timer::Look, _) if self.awaited.is_none() && !is_untold => {
                 self.send(now, self.one_for(1), out)
             }
@@ -463,7 +488,8 @@ impl Line {
             (Timer::OutOfTime, Place::Standing(standing)) => {
                 let ahead = standing.told.unwrap_or_default();
                 out.extend([Output::LeaveLine { confirm: false }, Output::Unqueued]);
-                // This call calls nobody. Its reply only shows that any earlier call to this waiter has arrived.
+                // With a limit of 0 seats, this call brings nobody to a seat. It is sent only for its reply: once that is here,
+                // any call that was sent to this waiter before it left the line has arrived too.
                 self.send(now, self.one_for(0), out);
                 self.awaited = None;
                 self.place = Place::OutOfTime { ahead };
@@ -479,7 +505,8 @@ impl Line {
             return None;
         }
         let least_patience = PATIENCE.max(self.slowest.saturating_mul(4));
-        // A long line can mean that many processes have started at once and are slow. So they get more time to react.
+        // How long to wait for a called waiter to join, or for an answer to a liveness check. It grows with the line: a long line
+        // can mean that many processes have started at once and are slow.
         let patience = self.crowding().min(PATIENCE * 5).max(least_patience);
         if timer == Timer::Call {
             return Some(self.awaited?.since?.saturating_add(patience));
@@ -487,8 +514,8 @@ impl Line {
         let standing = self.standing()?;
         let LineWait { waiter, since, told, question, .. } = *standing;
         let first_question = PATIENCE / 4 + standing.first_question(self.crowding());
-        // The waiters' times between liveness checks are spread out, from `unavailable` upwards. So one of them checks soon, and
-        // they do not all check at once if they have come together.
+        // Each waiter in the line has its own time between liveness checks: `unavailable` plus a random part, whose range grows
+        // with the line. So some waiter checks soon, but waiters that came together do not all check at once.
         let spread = waiter.unavailable.saturating_mul(self.length.max(1).saturating_mul(3) - 1);
         let longest = ASK_EVERY + waiter.share_of(ASK_EVERY / 2);
         let seldom = waiter.unavailable.saturating_add(waiter.share_of(spread).min(longest));
@@ -502,8 +529,9 @@ impl Line {
             }
             (Timer::LivenessCheck, CheckState::Open { since }) => (since, patience),
             (Timer::LivenessCheck, CheckState::Closed { at, .. }) => (at, seldom),
-            // Under overload each waiter would have given up by the time its call arrives, and nobody would be served. So a
-            // waiter leaves the line once a new call could no longer lead to a grant in time. A call under way still counts.
+            // Under overload, each waiter would reach a seat just as its timeout ends, and nobody would get the lock. So a waiter
+            // leaves the line shortly before its timeout, when a call to a seat could no longer lead to a grant in time. It still
+            // follows a call that was sent before it left.
             (Timer::OutOfTime, _) => {
                 let end = told.and(waiter.gives_up_at).filter(|end| !end.is_zero())?;
                 return Some(end.saturating_sub(self.quickest.saturating_mul(2).min(end / 8)));
@@ -513,7 +541,8 @@ impl Line {
         Some(from.saturating_add(wait))
     }
 
-    /// Returns the time between two looks. It grows with the time in the line.
+    /// Returns how long a waiter in the line waits before it repeats its call. It repeats calls in case all writers with seats
+    /// have crashed, and so call nobody. The longer it has waited, the longer the gap.
     fn look_gap(&self, waiter: Waiter, since: Time, is_told: bool) -> Time {
         let factor = if self.length > SHORT { 2 } else { 1 };
         let most = (LOOK_EVERY + waiter.share_of(LOOK_EVERY / 2)) * factor;
@@ -524,8 +553,8 @@ impl Line {
         (self.called_at.saturating_sub(since) / 2).clamp(least, most)
     }
 
-    /// Returns the span over which newcomers spread their first liveness checks. It grows with the square of the crowd, so that a
-    /// burst of waiters sends only a few checks.
+    /// Returns the longest random delay before the first liveness check of a waiter that has just entered the line. It grows with
+    /// the square of the number of waiters, so that many who arrive together send only a few checks.
     fn crowding(&self) -> Time {
         (PATIENCE / (SHORT * SHORT)).saturating_mul(self.crowd.saturating_mul(self.crowd))
     }
@@ -545,7 +574,8 @@ impl Line {
 }
 
 impl LineWait {
-    /// Returns how long a newcomer puts off its first liveness check.
+    /// Returns how long a waiter that has just entered the line puts off its first liveness check: a random part of `crowding`,
+    /// so that a burst of waiters sends only a few checks. One that may visit the lock channel checks at once.
     fn first_question(&self, crowding: Time) -> Time {
         if self.may_visit { Time::ZERO } else { self.waiter.share_of(crowding) }
     }

@@ -41,19 +41,24 @@ pub struct Contender {
     roster: Roster,
     /// The number of the latest ping. Right after a join it is the number of the next one.
     number: u32,
-    /// The earlier pings whose response channels are still subscribed.
+    /// The numbers of earlier pings whose late pongs can still arrive, because the contender is still subscribed to the channels
+    /// for their answers.
     kept_pings: Vec<u32>,
     precision: Precision,
-    /// Whether the server has counted wrong. From then on a reader asks all members.
+    /// Whether the server has returned an unusable count of subscribers. A reader then pings all members and not only the
+    /// writers, because the reply to that `PUBLISH` says how many have to answer.
     miscounted: bool,
     /// Whether the server has been asked for the number of subscribers and has not replied yet.
     counting: bool,
     line: Line,
     /// Whether the acquire has ended, and the member only stays to reap. See [`abandon`](Self::abandon).
     is_abandoned: bool,
-    /// The highest id of the waiters that were there first. `None` once all members have answered.
+    /// The highest id of the waiters that came before this contender. Waiters are served in the order of their ids, so the
+    /// contender may have to rejoin with a higher one. `None` once all members have answered and that is decided.
     latest_earlier: Option<HolderId>,
-    /// The highest id of a waiter with a far lower ticket than the contender, but a higher id. The contender rejoins after it.
+    /// The highest id among the waiters that this contender would wrongly overtake. Members are served in the order of their ids,
+    /// and these waiters have a higher id than the contender although they drew their tickets long before it. To restore the
+    /// order, the contender rejoins with an id above this one.
     latest_passed: Option<HolderId>,
     /// The time that the first join took. It shows how far away the server is.
     round_trip: Time,
@@ -61,7 +66,8 @@ pub struct Contender {
     begun_at: Time,
     /// The time at which the acquire gives up, if it has a timeout.
     gives_up_at: Option<Time>,
-    /// The clock of this host at time zero, written as an id.
+    /// An id contains a time by the host's clock. This id has the time at which the contender's `Time` is zero. With it, the
+    /// contender can tell whether another member's id lies in the future.
     id_at_epoch: Option<HolderId>,
     /// The place in the queue that was reported last.
     reported_place: Option<usize>,
@@ -73,11 +79,12 @@ pub struct Contender {
 /// How the receivers of a ping are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Precision {
-    /// By a command after the ping.
+    /// By a separate `PUBSUB NUMSUB` after the `PUBLISH` of the ping. Members can come or leave between the two.
     Plain,
-    /// In one step with the ping, because plain counts were ambiguous on this channel.
+    /// In one atomic step with the ping. Used after a separate count has found fewer members than the ping had receivers, which
+    /// leaves open how many must answer.
     Exact,
-    /// By a command after the ping, because the server refuses the one step.
+    /// Like `Plain`, because the server refuses the script that publishes the ping and counts its receivers in one step.
     Refused,
 }
 
@@ -124,9 +131,9 @@ impl Contender {
         self
     }
 
-    /// Makes the acquire check first whether it is the turn of foreign members. Use this for a lock
-    /// that has met such a turn in the last seconds. It costs one round trip. Call this before any
-    /// input. It has no effect on an acquire that expects a line or does not wait.
+    /// Makes the acquire ask, before it joins, whether the other waiters are backing off for foreign members. Use this if that
+    /// has happened at this lock in the last seconds. It costs one round trip. Call this before any input. It has no effect on an
+    /// acquire that expects a line or does not wait.
     #[must_use]
     pub fn expecting_turn(mut self) -> Self {
         if matches!(self.stage, Stage::Joining { .. }) && !self.timing.non_blocking {
@@ -141,7 +148,7 @@ impl Contender {
         self.roster.clear();
     }
 
-    /// Joins the lock channel as if no line had been expected.
+    /// Begins the attempt's first join of the lock channel, directly, without first drawing a ticket for the line.
     fn join_first(&mut self) {
         self.stage = Stage::Joining { heard_ping: false };
         self.outputs = VecDeque::from([Output::Join { number: 0, seated: false }]);
@@ -153,7 +160,9 @@ impl Contender {
             self.stage,
             Stage::Joining { .. } | Stage::Held(_) | Stage::AskingHolder { .. }
         ) {
-            // Undo `expecting_line` and `expecting_turn`: on a shared connection, a client's waiters first wait for each other.
+            // The contender was set to draw a ticket or to check for a back-off before it joins (`expecting_line`,
+            // `expecting_turn`). Make it start with a plain join: on a shared connection, a client's waiters first wait for each
+            // other.
             (self.counting, self.line) = (false, Line::new(self.timing.seats()));
             self.join_first();
         }
@@ -170,8 +179,8 @@ impl Contender {
         self.shared_id
     }
 
-    /// Sets the time at which the acquire gives up. The caller still has to stop it then. The
-    /// contender leaves the line before, when a call would come too late.
+    /// Sets the time at which the acquire gives up. The contender does not end by itself then: the caller has to stop it. But it
+    /// leaves the line a little earlier, once a call to a seat could no longer lead to a grant in time.
     #[must_use]
     pub fn until(self, gives_up_at: Option<Time>) -> Self {
         Self { gives_up_at, ..self }
@@ -184,7 +193,8 @@ impl Contender {
         Self { id_at_epoch: Some(zero), ..self }
     }
 
-    /// Sets the time of the join, if the acquire first waited for others of the same client.
+    /// Tells the contender that its join is sent now. That can be long after the acquire began, if it first had to wait for other
+    /// requests of the same client.
     pub fn joins_at(&mut self, now: Time) {
         self.begun_at = now;
         if self.ticket().is_some() {
@@ -272,7 +282,8 @@ impl Contender {
         }
     }
 
-    /// Returns the number of the latest ping. Before the first ping after a join, it is the number of that ping.
+    /// Returns the number of the latest ping. Between a join and its first ping, returns the number that this coming ping will
+    /// have.
     pub fn ping_number(&self) -> u32 {
         self.number
     }
@@ -310,8 +321,10 @@ impl Hash for Contender {
             Stage::Joining { .. } => (&self.roster, &self.delayed_asker).hash(hasher),
             Stage::Waiting(waiting) => {
                 (&self.roster, &self.delayed_asker, self.latest_passed).hash(hasher);
-                // Of the ping numbers, only their distance from the scan's first ping matters. A late answer to the previous ping
-                // shows that a member is alive. If that was the scan's first ping, it also helps to find unlisted members.
+                // Ping numbers only rise, so hashing them would make equivalent states look different. Hash only how many pings
+                // have followed the reap scan's first one (0, 1, or more), and whether any has followed the ping `timed`. That
+                // decides what a late pong to the previous ping does: it shows that a member is alive, and if it answers the
+                // scan's first ping, it also helps to find members that are missing from the scan's list.
                 let scan = waiting.reap_scan.as_ref();
                 scan.map(|scan| ((self.number - scan.first()).min(2), scan.timed < self.number))
                     .hash(hasher);
@@ -478,7 +491,8 @@ impl Contender {
         }
     }
 
-    /// Records the sender of a ping before the pong is sent (rule 3). The pong promises to let a lower id go first.
+    /// Records the sender of a ping in the roster, before the pong is sent. The lower id goes first. A sender with a lower id may
+    /// take the lock on the strength of this pong, so from then on this contender has to know that it is there.
     fn note_asker(&mut self, now: Time, id: HolderId, wants: Mode) {
         let is_ahead = id < self.id;
         match &mut self.stage {
@@ -556,8 +570,9 @@ impl Contender {
         }
     }
 
-    /// Grants the lock once all members have answered and none is ahead, or backs off for a foreign member (rules 4 and 7). This
-    /// runs after every input.
+    /// Decides what a waiter does once all members have answered its ping: it takes the lock if none is ahead, and
+    /// backs off if a foreign member is in the way. This runs after every input. `docs/internals/safety.md`, sections
+    /// 4.4 and 4.7, has the rules.
     fn decide(&mut self, now: Time) {
         if !self.has_heard_all(now) {
             return;
@@ -652,8 +667,8 @@ impl Contender {
         self.outputs.push_back(Output::Leave);
     }
 
-    /// Leaves the lock channel and comes back later (rule 7). A foreign writer probes again before
-    /// it holds. While a waiter stays on the channel, that probe never succeeds.
+    /// Leaves the lock channel, to come back later. A foreign writer pings once more before it takes the lock, and that probe
+    /// never succeeds while a waiter stays on the channel.
     fn back_off(&mut self, back: Comeback) {
         self.stage = Stage::BackingOff(back);
         self.outputs.push_back(Output::Leave);
@@ -690,8 +705,9 @@ impl Contender {
         self.roster.waiters_ahead(&MemberId::Hex(self.id))
     }
 
-    /// Returns the place in the queue, from 1. A reader that asks only the writers does not count readers ahead, which it may
-    /// know from a reap scan. It would not notice if they died, so it cannot leave it to them to watch the writer.
+    /// Returns the place in the queue, from 1. Waiters further back check the holder less often, and rely on those ahead. A
+    /// reader that pings only the writers would not notice if readers ahead of it died. So it leaves those out, even if it knows
+    /// them from a reap scan.
     fn place(&self) -> u32 {
         let mut ahead = self.waiters_ahead();
         if self.asks_only_writers() {
@@ -740,7 +756,8 @@ impl Contender {
             }
             Timer::Rejoin => {
                 let back = absence.since.saturating_add(self.jittered());
-                // Until the first reply to `LookForTurn`, the end of the turn is `Time::MAX`, and no timer is set.
+                // Stay away at least as long as the waiters back off for foreign members. If the contender has yet to learn from
+                // `LookForTurn` whether they do, that end is `Time::MAX`, and no timer is set.
                 let back = absence.turn.map_or(back, |turn| back.max(turn.until));
                 Some(back).filter(|back| *back < Time::MAX)
             }
@@ -763,7 +780,8 @@ impl Contender {
             (Probe::Open(open), Timer::Count) if !self.counting && open.expected.is_some() => {
                 let place = if self.is_scanning() { 1 } else { self.place() };
                 let gap = self.timing.count_every.saturating_mul(place);
-                // Keep the slow pace of a long wait. Otherwise all waiters would count faster at once when the holder stalls.
+                // The longer a waiter has waited, the less often it counts the members. Keep that slow pace while a ping is
+                // unanswered. Otherwise all waiters would speed up together when the holder stalls.
                 let gap = gap.max(self.first_waiters_gap(waiting));
                 Some(waiting.counted_at.max(open.at).saturating_add(gap))
             }
@@ -775,7 +793,8 @@ impl Contender {
                     return None;
                 }
                 let since = waiting.checked_at.max(*at);
-                // A foreign reader answers alike whether it holds or waits, but one that waits soon leaves. So ping again soon.
+                // The pong of a portalocker reader does not show whether it holds or waits. One that only waits soon leaves the
+                // lock channel, so the first waiter pings again soon to find out.
                 let soon = self.place() == 1 && self.roster.may_have_foreign_reader();
                 Some(since.saturating_add(match soon {
                     true => self.timing.count_every * 4,
@@ -946,7 +965,8 @@ impl Contender {
         self.begun_at = now;
         self.join_first();
         if let Some(token) = query {
-            // RESP2 allows the join's `CLIENT SETNAME` only without a subscription.
+            // Unsubscribe from the channel for the holder's answer before the join. The join sends `CLIENT SETNAME`, which RESP2
+            // refuses while the connection has a subscription.
             self.outputs.push_front(Output::StopAskingHolder(token));
         }
         self.outputs.push_back(Output::MetCrowd(false));
@@ -970,7 +990,8 @@ impl Contender {
         self.line.is_visiting()
     }
 
-    /// Returns whom [`Output::AskAlive`] asks, and the ticket or the block on whose channel they answer.
+    /// Returns which members have to answer the liveness check ([`Output::AskAlive`]), and the ticket that names the channel for
+    /// their answers. That is the waiter's own channel, or one that a block of 16 neighbouring tickets shares.
     pub fn liveness_check(&self) -> Option<(Audience, Ticket)> {
         self.line.question()
     }
@@ -981,8 +1002,9 @@ impl Contender {
         self.line.time_question_from(at.unwrap_or(Time::MAX));
     }
 
-    /// Tells whether a newcomer has to go into the line. Readers stay on the lock channel. They often
-    /// come in groups, and a whole group gets the lock at once.
+    /// Tells whether a writer that has just joined has to leave the lock channel and wait in the line: there are more writers
+    /// than seats, or others already wait in the line. Readers never do. They often come in groups, and a whole group gets the
+    /// lock at once.
     fn finds_a_line(&self, writers: u64, line: u64) -> bool {
         let is_crowded = writers > u64::from(self.timing.seats());
         let has_waiters = line > 0 && !self.is_mutant(Mutant::JumpLine);
@@ -1000,7 +1022,8 @@ impl Contender {
 
     fn on_drawn(&mut self, now: Time, ticket: Option<Ticket>) {
         match &mut self.stage {
-            // The acquire has drawn this ticket before its join, while it waited for other lock objects of its client to leave.
+            // The ticket arrives before the first join is complete: the acquire drew it early, to keep its place while it waited
+            // for other lock objects of its client to leave the lock channel.
             Stage::Joining { .. } if self.number == 0 => self.line.ticket = ticket,
             Stage::EnteringLine { has_drawn: has_drawn @ false } => {
                 *has_drawn = true;
@@ -1040,8 +1063,9 @@ impl Contender {
     /// Takes a seat, joins the lock channel, calls the next waiter, and pings. A waiter from the line is seldom alone on the
     /// channel, so it pings without waiting for the count of its join.
     fn come(&mut self, now: Time, come: Come) {
-        // The contender needs a higher id than the waiters with lower tickets, even if the clocks differ. Its id also has to be
-        // higher than those of the writers that it has seen on the lock channel, or it would overtake them.
+        // On the lock channel, the waiter with the lowest id comes first. Ids begin with the time, and clocks may differ. So
+        // raise this id above those of the waiters with lower tickets, and of the writers that this contender has seen on the
+        // lock channel. Otherwise it would overtake them.
         let after = self.line.follow(come, &mut self.outputs);
         if self.id <= after {
             self.id = self.id.just_after(after);
@@ -1051,8 +1075,9 @@ impl Contender {
         self.wait(now);
     }
 
-    /// Joins without a seat, to reap silent members. Under overload the waiters reach the seats just before they give up, so only
-    /// a newcomer has the time to reap. The visit ends when all members have answered, or when this waiter is called to a seat.
+    /// Joins the lock channel without a seat, only to reap silent members. Normally waiters with seats do that. But under
+    /// overload they get their seats just before their timeouts, and only a waiter that has just entered the line has enough time
+    /// left. The visit ends when all members have answered, or when this waiter is called to a seat.
     fn visit(&mut self, now: Time) {
         self.line.visit(&mut self.outputs);
         self.join();
@@ -1097,7 +1122,8 @@ impl Contender {
             ReplyTo::Name(name) => {
                 name.bytes().last().is_some_and(|last| (b'1'..=b'5').contains(&last))
             }
-            // This ping comes from a portalocker newer than 3.2, whose turn begins with `Event::Turn`.
+            // This ping comes from a portalocker newer than 3.2. Waiters back off for those only when a holder publishes
+            // `Event::Turn`, and not at the ping.
             ReplyTo::Token(_) => false,
         }
     }
@@ -1108,7 +1134,9 @@ impl Contender {
         self.timing.check_interval / 4 * 9
     }
 
-    /// Handles the ping of a foreign member: the contender backs off if it is the member's turn.
+    /// Handles the ping of a foreign member, which can get the lock only while the waiters back off. For portalocker
+    /// 3.2 and older, waiters back off at half of the pings. For newer versions, the holder asks them to back off,
+    /// once per hold.
     fn heard_foreign(&mut self, now: Time, reply_to: &ReplyTo) {
         if Self::is_turn(reply_to) {
             return self.give_turn(now, ForeignMembers::OffChannel { was_empty: false });
@@ -1120,9 +1148,9 @@ impl Contender {
         }
     }
 
-    /// Finds out which foreign readers cannot hold. A reader of portalocker says the same whether it
-    /// holds or waits. But it leaves the lock channel between two attempts, and no attempt succeeds
-    /// while a writer is there. So only a reader that has answered two pings in a row may hold.
+    /// Lets a waiting writer find out which foreign readers only wait, and do not hold. A reader of portalocker sends the same
+    /// pong in both cases. But one that waits leaves the lock channel between its attempts, and none of them succeeds while a
+    /// writer is there. So only a reader that has answered two pings in a row may be a holder.
     fn refuse_late_readers(&mut self) {
         let Stage::Waiting(waiting) = &mut self.stage else { return };
         if self.wants == Mode::Shared {
@@ -1135,7 +1163,8 @@ impl Contender {
         }
     }
 
-    /// Handles the count of the waiters that back off for foreign members. With none, there is no turn, and the contender joins.
+    /// Handles the server's count of the waiters that are backing off so that foreign members can get the lock. If there are
+    /// none, the contender need not stay away either, and joins the lock channel.
     fn on_turn_seen(&mut self, now: Time, waiters: u64) {
         self.counting = false;
         let until = now.saturating_add(self.turn_lasts());

@@ -16,11 +16,13 @@ const KEPT_WITHOUT_ECHO: u32 = 16;
 /// One reap scan. It may take several pings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReapScan {
-    /// The pings whose answers count until the end of the scan.
+    /// The numbers of the pings for which a pong is accepted until the scan ends, even after newer pings were sent.
     kept: Range<u32>,
-    /// The first ping that all listed members have received.
+    /// The number of the ping from which the members' time to answer is measured. It is the first ping that all members on the
+    /// scan's list have received.
     pub(super) timed: u32,
-    /// When the members' time to answer began: at the echo of the ping `timed`, or at a later count of their presence channels.
+    /// When the time began that the members have for an answer before they are reaped. That is when the ping with the number
+    /// `timed` came back as an echo, or when a later count of presence channels showed them on the lock channel.
     pub(super) since: Option<Time>,
     /// The first list: the members on the lock channel just before the scan's first ping, by the names of their connections.
     pub(super) listed: Option<Vec<Suspect>>,
@@ -28,27 +30,29 @@ pub(super) struct ReapScan {
     pub(super) heard: Vec<MemberId>,
     /// The shared connections that have sent a ping or a pong during the scan, sorted.
     pub(super) shared_ids: Vec<SharedConnectionId>,
-    /// The listed members whose time is over.
+    /// The listed members that have been silent for longer than they may be, and are about to be reaped.
     pub(super) overdue: Vec<Suspect>,
     /// When the contender asked for the second list.
     pub(super) relisted_at: Time,
     pub(super) step: ScanStep,
-    /// How many scans in a row have ended because more members were found.
+    /// How many reap scans in a row were started over because a search found members that their list had lacked.
     pub(super) restarts: u8,
-    /// The counts that show whether `listed` lacks a member. `None` once a member is overdue, because members are then taken off
-    /// `listed`, which makes the counts useless.
+    /// Compares the number of members that the server has counted with those that are listed or have answered, to tell whether
+    /// `listed` lacks one. `None` once a member's time to answer is over: members are then taken off `listed`, which spoils the
+    /// comparison.
     pub(super) coverage: Option<Coverage>,
 }
 
-/// The counts that show whether the first list lacks a member. The list and the scan's first ping are in one pipeline, so each
-/// member that the ping has counted has to be on the list, or has to answer.
+/// The counts that show whether a silent member is missing from the list of connections that a reap scan fetches at its start.
+/// That list is requested together with the scan's first ping. So if the list is complete, each member that the server counted
+/// for the ping is on it or answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Coverage {
     /// How many answers were missing when the scan began. `None` if the server had not counted the members yet.
     missing_before: Option<u64>,
     /// The other members at the first ping.
     counted: u64,
-    /// The members that have answered that ping, with their shared connections.
+    /// The members that have answered the scan's first ping, each with the id of its shared connection if it uses one.
     answered: BTreeMap<MemberId, Option<SharedConnectionId>>,
 }
 
@@ -68,14 +72,17 @@ pub(super) enum ScanStep {
     /// The members still have time to answer.
     #[default]
     Waiting,
-    /// The time is over. The contender has asked the server for a count. The reply shows that the server delivers messages.
+    /// A silent member's time to answer is over. The cause could be a stalled server, so the contender has asked the server to
+    /// count the members. A reply shows that the server works.
     Counting,
-    /// The server has replied. The contender has asked for the second list.
+    /// The count has arrived. The contender has asked for a second list of connections, to confirm the suspects before it reaps
+    /// them.
     Listing,
 }
 
 impl ReapScan {
-    /// Begins a scan with ping `first`, because this many answers are missing.
+    /// Begins a reap scan whose first ping has the number `first`. `missing` is how many members have not answered so far, or
+    /// `None` if the server has not counted the members yet.
     pub(super) fn new(first: u32, missing: Option<u64>) -> Self {
         let coverage = Some(Coverage { missing_before: missing, ..Coverage::default() });
         Self { kept: first..first, timed: first, coverage, ..Self::default() }
@@ -132,8 +139,8 @@ impl ReapScan {
         if number == self.first() { self.coverage.as_mut() } else { None }
     }
 
-    /// Tells whether a silent member is missing on the first list. Answers to the scan's first ping may still be on their way, so
-    /// the number of silent members is taken to be at most what it was before the scan.
+    /// Tells whether more members are silent than the list of connections from the scan's start can account for. Answers to the
+    /// scan's first ping may still be on their way. So at most as many members count as silent as were silent before the scan.
     pub(super) fn lacks_members(&self) -> bool {
         let (Some(listed), Some(coverage)) = (&self.listed, &self.coverage) else { return false };
         let missing = coverage.counted.saturating_sub(coverage.answered.len() as u64);
@@ -146,7 +153,7 @@ impl ReapScan {
         self.listed.iter().flatten().copied().filter(|suspect| !self.is_alive(suspect))
     }
 
-    /// Takes connections off the first list, so that this scan does not reap them.
+    /// Keeps this scan from reaping the connections that `is_spared` accepts, by removing them from its list of members.
     pub(super) fn spare(&mut self, is_spared: impl Fn(&Suspect) -> bool) {
         self.listed.iter_mut().for_each(|listed| listed.retain(|suspect| !is_spared(suspect)));
     }

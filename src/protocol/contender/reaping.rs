@@ -22,7 +22,8 @@ use crate::protocol::mutant::Mutant;
 use crate::protocol::probe::{Open, Probe};
 use crate::protocol::{Time, announced_in};
 
-/// The list that confirms a reap is out of date if it is older than both this and `unavailable`. The scan then starts again.
+/// Just before a reap, the waiter lists the connections again to confirm that the silent ones are still there. If that reply
+/// takes longer than both this and the unavailable timeout, it is too old to act on, and the scan starts again.
 const STALE_LIST: Time = Time::from_secs(1);
 /// Limits how often newly found members restart a scan. Each restart gives a dead member its full time again, so a stream of slow
 /// newcomers would keep it from being reaped.
@@ -72,8 +73,8 @@ impl Contender {
         }
     }
 
-    /// Begins the last steps before the `overdue` members are reaped. The first is a count: their answers may be held up by a
-    /// stalled server, and a reply shows that the server works.
+    /// Begins the last checks before the `overdue` members are reaped. First the server is asked to count the members, because
+    /// any reply shows that it works. The members might only seem silent because a stalled server holds up their pongs.
     fn prepare_reap(&mut self, overdue: Vec<Suspect>) {
         let Some(scan) = self.reap_scan_mut() else { return };
         scan.overdue.extend(overdue);
@@ -107,7 +108,8 @@ impl Contender {
         self.ask_again(now);
     }
 
-    /// Asks for a search if the first list lacks a silent member.
+    /// Asks for a search for more members (`Output::FindMembers`) if a silent member is missing from the list of connections with
+    /// which the reap scan began. Only a member on that list can be reaped.
     pub(super) fn complete_list(&mut self) {
         if self.reap_scan().is_some_and(ReapScan::lacks_members) {
             self.find_members();
@@ -132,7 +134,8 @@ impl Contender {
         }
     }
 
-    /// Returns the members that the second list has to confirm, if the contender waits for that list.
+    /// Returns the silent members while the contender waits for the scan's second list of connections, and otherwise `None`. That
+    /// list is the last check before a reap: only members that are still on it are reaped.
     pub fn suspects_on_trial(&self) -> Option<Vec<Suspect>> {
         let scan = self.reap_scan().filter(|scan| scan.step == ScanStep::Listing)?;
         Some(scan.silent().collect())
@@ -161,8 +164,9 @@ impl Contender {
         self.reap_scan_mut().into_iter().for_each(|scan| scan.heard(id, shared_id));
     }
 
-    /// Starts the members' time to answer when a ping that all listed members have received comes back to this contender. If that
-    /// echo is lost, the echo of a later ping starts the time, which only gives the members longer.
+    /// Handles the echo of one of this contender's pings. In a reap scan, the suspects' time to answer starts with the echo of
+    /// the ping that all of them have received. If that echo is lost, the echo of a later ping starts the time, which only gives
+    /// them longer.
     pub(super) fn note_echo(&mut self, now: Time, token: u128) {
         let number = self.number_of(token);
         if let Some(scan) = self.reap_scan_mut().filter(|scan| number >= Some(scan.timed)) {
@@ -245,7 +249,8 @@ impl Contender {
         self.outputs.push_back(Output::CheckPresence(watched));
     }
 
-    /// Reaps the overdue members that are still on the second list. The scan goes on for silent members that have time left.
+    /// Reaps the members whose time to answer is over, if they are still silent and still on `list`. That list of members was
+    /// fetched again just before the reap. The scan goes on for silent members that have time left.
     fn reap(&mut self, now: Time, list: &[Suspect]) {
         let longest = self.timing.unavailable.max(STALE_LIST);
         let Some(scan) = self.reap_scan_mut() else { return };
@@ -262,9 +267,11 @@ impl Contender {
     }
 }
 
-/// This many readers scan without a delay. A single one might be about to give up, or be on the silent writer's host.
+/// The first this many waiting readers begin a reap scan as soon as it is due. Later readers hold back, to spare the server. One
+/// reader would be too few: it might be about to give up, or be on the silent writer's host.
 const PROMPT_READERS: u32 = 3;
-/// The time between two rounds of `turn_among_readers`, for each waiting reader. A larger crowd is slower to hear a ping.
+/// Waiting readers begin their reap scans in rounds, so that they do not all scan at once (`turn_among_readers`). A round lasts
+/// this long for each waiting reader, because a ping takes longer to reach many readers.
 const ROUND_PER_READER: Time = Time::from_millis(1);
 /// The range from which a waiter draws how long it puts off a full list. Most stalled holders answer again within that time,
 /// which saves the server the costly list.
@@ -272,8 +279,8 @@ const LEAST_LIST_DELAY: Time = Time::from_millis(1_250);
 const MOST_LIST_DELAY: Time = Time::from_secs(3);
 /// The default timeout of an acquire. Programs expect a silent holder to be reaped within it.
 const USUAL_TIMEOUT: Time = Time::from_secs(5);
-/// One in this many waiters fetches the full list without delay. Otherwise nobody would reap if every waiting process is killed
-/// before its delay is over.
+/// Waiters put off fetching the costly full list for a random time, but one in this many fetches it at once. Otherwise a silent
+/// member would never be reaped if every waiting process is killed before its delay is over.
 const PROMPT_LISTS: u32 = 16;
 
 /// Who looks for silent members, and when: the start of a reap scan, and of a fetch of the full list.
@@ -284,7 +291,8 @@ const PROMPT_LISTS: u32 = 16;
 impl Contender {
     /// Returns the time at which the waiter begins a reap scan, unless the missing answers come.
     fn scan_begins_at(&self, waiting: &Waiting, open: &Open) -> Time {
-        // While members come and go, each ping may be repeated before its time is over. That must not put off the scan for ever.
+        // The scan is due some time after the latest ping. But while members come and go, the waiter pings again early, and each
+        // new ping would put off the scan. So count from at most `unavailable` after the first early repeat.
         let latest = match waiting.hurried_since {
             Some(since) if !self.is_mutant(Mutant::PutOffScan) => {
                 since.saturating_add(self.timing.unavailable)
@@ -324,24 +332,26 @@ impl Contender {
         let unavailable = self.timing.unavailable;
         let lots = u64::from(waiting.readers_ahead.unwrap_or(0)) * 4;
         let round_of = |lot: u64| u64::BITS - lot.leading_zeros();
-        // Keep the rounds so short that the last one begins within half of the acquire's remaining time. That time counts as at
-        // least a quarter of `unavailable`, even for an acquire that does not wait.
+        // Readers start their reap scans in rounds. Keep a round so short that the last one begins within half of the time that
+        // the acquire has left. Assume that at least a quarter of `unavailable` is left, even for a try.
         let time = self.expected_time(waiting).max(unavailable / 4) / 2;
         let round = (ROUND_PER_READER * waiting.other_readers)
             .min(time / round_of(lots))
             .max(self.round_trip)
             .min(unavailable / 4);
         let delay = round.saturating_mul(round_of((lots * u64::from(waiting.lot)) >> 16));
-        // The reader that scans may have no right to `CLIENT KILL`. So its pings put off this reader's scan only up to `limit`,
-        // which is drawn so that about one more reader starts in each `pause`.
+        // While another reader pings for its reap scan, this reader puts off its own. But the other reader may have no right to
+        // `CLIENT KILL`. So the delay ends after `limit`, which is random, such that about one more reader begins a scan in each
+        // `pause`.
         let pause = unavailable.saturating_add(unavailable / 2);
         let limit = part_of(pause.saturating_mul(waiting.other_readers), waiting.lot);
         let quiet_at = waiting.scan_heard_at.map_or(Time::ZERO, |at| at.saturating_add(pause));
         quiet_at.clamp(late_since, late_since.saturating_add(limit)).saturating_add(delay)
     }
 
-    /// Records the ping of another reader's scan, which puts off this reader's own. A reader with the time to finish a scan
-    /// relies only on an earlier reader that has the time, too. Otherwise a stream of cancelled acquires would keep it waiting.
+    /// Records a ping that belongs to another reader's reap scan. This reader then puts off its own scan, so that not all readers
+    /// scan at once. If it has the time to finish a scan, it does so only for a reader that came earlier (has a lower id) and has
+    /// that time too. Otherwise a stream of acquires that begin a scan and then give up would keep it waiting.
     pub(super) fn note_scan_of_other(&mut self, now: Time, ping: &Ping) {
         let Asker::Member { id, wants: Mode::Shared, .. } = ping.asker else { return };
         let is_reliable = !ping.is_brief && id < self.id || self.is_mutant(Mutant::RelyOnAnyScan);
@@ -356,18 +366,21 @@ impl Contender {
         self.time_left(since).is_some_and(|left| left < self.time_to_reap())
     }
 
-    /// Tells whether the contender scans, or leaves that to other readers.
+    /// Tells whether the contender believes that a member is silent: it runs a reap scan, or it is a reader that misses an answer
+    /// and leaves the scan to the readers ahead of it.
     pub fn suspects_silence(&self) -> bool {
         let defers =
             |waiting: &Waiting| waiting.late_since.is_some() && self.is_later_reader(waiting);
         self.is_scanning() || self.waiting().is_some_and(defers)
     }
 
-    /// Returns the time from which the waiter may fetch a full list to find a silent member. Waiters of different
-    /// processes and locks know nothing of each other, so those with time to spare choose a random time.
+    /// Returns the time from which the waiter may fetch a full list to find a silent member. Waiters of different processes and
+    /// locks cannot coordinate, and might all fetch this large list at once. So a waiter whose timeout leaves time to spare adds
+    /// a random delay.
     pub fn full_list_at(&self) -> Time {
         let Some(waiting) = self.waiting() else { return Time::ZERO };
-        // Waiters from the line need no delay: few of them join at a time, and they have already waited for a liveness check.
+        // The delay keeps many waiters from fetching the costly list at once. A waiter that has just come from the line needs
+        // none: few of those join at a time, and they have already waited for a liveness check.
         let is_from_line = self.ticket().is_some() && !waiting.has_met_all;
         if is_from_line
             || waiting.lot.is_multiple_of(PROMPT_LISTS)
@@ -384,8 +397,9 @@ impl Contender {
     fn time_to_spare(&self, now: Time) -> Time {
         let reap = self.time_to_reap();
         match self.time_left(now) {
-            // Without a timeout, the program may still cancel the acquire, for example through a Go context. So assume spare time
-            // only as far as the time for a reap, or the wait so far, exceeds the default timeout.
+            // An acquire without a timeout may still be cancelled, for example through a Go context, so its time is not endless.
+            // Take the time that a reap needs, or the wait so far if that is longer. Only the amount by which it exceeds the
+            // default timeout counts as spare.
             None => reap.max(now).saturating_sub(USUAL_TIMEOUT),
             Some(left) => left.saturating_sub(reap.saturating_mul(2)),
         }
@@ -397,8 +411,9 @@ impl Contender {
         announced_in(self.id.0).unwrap_or_default().max(self.timing.unavailable)
     }
 
-    /// Returns how long the acquire is likely to go on after its unanswered ping. One without a timeout may be cancelled at any
-    /// moment, so it is expected to last as long again as it had until then.
+    /// Estimates how long the acquire goes on, counted from its unanswered ping. With a timeout, that is the time until it gives
+    /// up. An acquire without one may be cancelled at any moment, so the guess is the time that it had already waited at the
+    /// ping.
     fn expected_time(&self, waiting: &Waiting) -> Time {
         self.time_left(waiting.asked_since).unwrap_or(waiting.asked_since)
     }

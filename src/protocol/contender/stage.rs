@@ -14,9 +14,10 @@ use crate::protocol::probe::Probe;
 pub(super) enum Stage {
     /// A non-blocking acquire has not joined yet, and asks whether a member holds the lock.
     AskingHolder {
-        /// `None` until the server has counted the members.
+        /// The question whether a member holds the lock. `None` until the server has counted the members: with many readers, the
+        /// question asks only a sample of them to answer.
         query: Option<HolderQuery>,
-        /// When the try stops waiting for the answer, and joins.
+        /// When the acquire stops waiting for a holder to answer, and joins the lock channel.
         joins_at: Option<Time>,
     },
     /// The join pipeline is under way.
@@ -36,7 +37,8 @@ pub(super) enum Stage {
     DrawingTicket,
     /// The contender is off the lock channel, until the line lets it come.
     InLine,
-    /// The leave pipeline is under way. The contender will come back to the lock channel.
+    /// The contender has sent the commands to leave the lock channel, and waits for the server's confirmation. It will join
+    /// again.
     BackingOff(Comeback),
     /// The contender is off the lock channel, because it backs off for a foreign member.
     BackedOff(Absence),
@@ -59,18 +61,20 @@ pub(super) struct Waiting {
     pub(super) since: Time,
     /// The time of the first ping that some members have not answered.
     pub(super) asked_since: Time,
-    /// When the time for the answers to that ping ran out.
+    /// Since when answers are overdue: the time limit of a delivered ping has passed, and some members are silent.
     pub(super) late_since: Option<Time>,
     /// When another reader last pinged for its reap scan.
     pub(super) scan_heard_at: Option<Time>,
-    /// For a reader: how many other readers wait. `readers_ahead` is the lowest such count: at most that many came earlier.
+    /// For a reader: how many other readers wait, by the latest count. `readers_ahead` is the lowest count that it has seen, and
+    /// so an upper limit for the waiting readers that came before it.
     pub(super) other_readers: u32,
     pub(super) readers_ahead: Option<u32>,
     /// A random number below 65,536, which keeps waiters from acting at the same moment.
     pub(super) lot: u32,
     /// The number of repeated pings since `asked_since`.
     pub(super) repeats: u32,
-    /// Whether all members have answered once. Each member of the queue has then told the id of its connection.
+    /// Whether any ping of this wait has been answered by all members. If so, the waiter knows which connection each member uses,
+    /// except for foreign members.
     pub(super) has_met_all: bool,
     /// The reap scan, if one is under way.
     pub(super) reap_scan: Option<Box<ReapScan>>,
@@ -78,10 +82,11 @@ pub(super) struct Waiting {
     pub(super) next_notes: Time,
     /// The foreign readers that have answered the latest ping. `None` before the first answers.
     pub(super) foreign_readers: Option<Vec<MemberId>>,
-    /// How often the waiter has pinged again early since all members last answered, because only
-    /// members that had left were silent.
+    /// How often the waiter has repeated its ping early, because the only missing pongs were those of members that had left.
+    /// `HURRIES` limits this number. It is reset when all members have answered.
     pub(super) hurries: u32,
-    /// When an unanswered ping was first repeated before its time was over, because members had gone.
+    /// When the waiter first repeated a ping early, because members had left while it waited for their answers. The reap scan is
+    /// also timed from here, or constant coming and going could put it off for ever.
     pub(super) hurried_since: Option<Time>,
     /// Whether a foreign member has pinged, or a holder has returned, since the latest ping. That ping may have missed this
     /// member, so its answers must not lead to a grant.
@@ -150,7 +155,7 @@ impl Absence {
 /// The turn of foreign members: the time for which the lock channel is left to them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ForeignTurn {
-    /// The time at which the turn ends at the latest.
+    /// The latest time until which the waiters stay off the lock channel for the foreign members.
     pub(super) until: Time,
     pub(super) of: ForeignMembers,
 }
@@ -160,15 +165,18 @@ pub(super) struct ForeignTurn {
 pub(super) enum ForeignMembers {
     /// Members of a portalocker newer than 3.2 come to the lock channel again and again, and leave it between two attempts.
     OnChannel,
-    /// A member of portalocker 3.2 or older waits off the lock channel. Once the channel `was_empty`, the next member on it is
-    /// this one, or has come in its place. The turn ends when that member leaves.
+    /// The waiters back off for a member of portalocker 3.2 or older, which waits without joining the lock channel. `was_empty`
+    /// says that the channel has been seen empty since. The next member on it is then that foreign member, or has come in its
+    /// place. The waiters stop backing off when it leaves.
     OffChannel { was_empty: bool },
-    /// Like `OnChannel`, but the contender has found the turn going on before its first join. It joins when the other waiters do.
+    /// Before its first join, the contender has found other waiters backing off for foreign members of the kind `OnChannel`. It
+    /// stays off the lock channel too, and joins when those waiters do.
     BeforeJoin,
 }
 
 impl ForeignTurn {
-    /// Tells whether the turn goes on, now that the lock channel has `members` subscribers.
+    /// Tells whether the contender has to stay off the lock channel for longer, so that foreign members can get the lock.
+    /// `members` is the latest count of the channel's subscribers.
     pub(super) fn lasts(&mut self, now: Time, members: u64) -> bool {
         if now >= self.until {
             return false;

@@ -1,4 +1,5 @@
-//! Until when a hold is certain (section 5). No other code computes that.
+//! Computes a hold's deadline: the time until which the holder can be sure that it has the lock. No other code computes it.
+//! Section 5 of `docs/internals/safety.md` gives the reasons.
 
 use crate::protocol::Time;
 use crate::protocol::timeouts::HoldTimeouts;
@@ -63,14 +64,15 @@ impl Deadline {
         if self.timeouts.is_session() {
             return Certainty { age, left };
         }
-        // Without a session timeout, only a late health check ends a hold. The checks begin with the grant.
+        // Without a session timeout, the hold counts as held until a health check is overdue. Health checks begin only with the
+        // grant, so measure from the latest confirmation or from the grant, whichever is later.
         let is_in_time = |limit| age.min(now.saturating_sub(granted)) <= limit + CHECK_SLACK;
         let is_believed = self.timeouts.believed_for().is_none_or(is_in_time);
         Certainty { age, left: is_believed.then(|| left.unwrap_or_default()) }
     }
 
-    /// Tells whether the confirmation is recent enough for a grant. A process that has stood still could otherwise take the
-    /// lock by messages from before it was reaped.
+    /// Tells whether the server's latest confirmation is recent enough for a grant. A process that was suspended may have been
+    /// reaped meanwhile, and must not take the lock because of messages that it received before that.
     pub(super) fn allows_grant(self, unavailable: Time, now: Time) -> bool {
         // Some waiters ignore the longer time that a holder announces in its id, and reap after `unavailable`. Stay below that.
         let mut recent = unavailable / 8 * 7;

@@ -12,7 +12,8 @@ pub struct Rules {
     pub mode: Mode,
     /// The timeouts that decide when the hold is lost.
     pub timeouts: HoldTimeouts,
-    /// See [`Timing::unavailable`](crate::protocol::Timing::unavailable).
+    /// The longest time to wait for the answers to a repeated ping. A member that is silent for this time is reaped, unless it
+    /// announces a longer one.
     pub unavailable: Time,
     /// The longest time between two key checks, while the entry of another hold is in the way.
     pub check_interval: Time,
@@ -20,7 +21,8 @@ pub struct Rules {
     pub reserves: bool,
     /// Whether an exclusive grant needs a fencing token.
     pub fencing: bool,
-    /// Whether the lock uses periods (`hold_at_least`). Then no grant counts if the server cannot tell whether one runs.
+    /// Whether the lock uses periods (`hold_at_least`). If so, it is not granted while the server cannot tell whether another
+    /// hold's period is running, for example because the server is loading its data.
     pub has_periods: bool,
     /// The length of a period that begins with the grant.
     pub period: Option<Time>,
@@ -38,9 +40,9 @@ pub struct Entry {
     /// The part of `life` that follows from the timeouts and the topology. `life` is longer if the URL sets a longer time, or if
     /// the URL names a single server that turns out to be watched by sentinels.
     pub needed: Time,
-    /// The key that says since when the server is the master.
+    /// The name of the key in which the server stores since when it has been the master.
     pub master_key: String,
-    /// The terms in which masters have confirmed the entry.
+    /// The latest term in which a master has confirmed the entry, and whether the lock was granted in an earlier one.
     pub term: EntryTerm,
 }
 
@@ -50,14 +52,16 @@ pub enum EntryTerm {
     /// No master has confirmed the entry yet.
     #[default]
     None,
-    /// The entry was confirmed only in this term since the grant.
+    /// The master has not changed since the grant: this is the only term in which the held entry was confirmed.
     First(Arc<str>),
-    /// The lock was granted in an earlier term, and this is the latest term in which the entry was confirmed.
+    /// The hold has outlasted a change of the master, such as a restart or a failover. The value names the latest term in which a
+    /// master has confirmed the entry.
     Later(Arc<str>),
 }
 
 impl Entry {
-    /// Notes that a master has confirmed the entry in this term. `is_held` says that the program has had the grant before.
+    /// Notes that a master has confirmed the entry in this term. `is_held` says that the program already holds the lock, so a
+    /// term other than the known one is later than the term of the grant.
     pub fn confirm_in(&mut self, term: &str, is_held: bool) {
         self.term = match &self.term {
             EntryTerm::First(known) | EntryTerm::Later(known) if **known == *term => return,
@@ -73,8 +77,9 @@ impl Entry {
         if let (EntryTerm::Later(term), true) = (&self.term, is_alone) { Some(term) } else { None }
     }
 
-    /// Returns the only term in which another connection may remove this entry, or `None` for any term. A hold that ends the
-    /// pause at a new master has to leave its entry at the old master: both masters could otherwise grant the lock.
+    /// Returns the only term in which another connection may remove this entry, or `None` for any term. The limit applies to a
+    /// writer that has returned at a new master, and whose release ends the pause there early. If its entry were also removed at
+    /// the old master, both masters could grant the lock.
     pub fn removable_in(&self, mutation: Mutation) -> Option<&str> {
         self.ends_pause_of(mutation).filter(|_| !mutation.is(Mutant::RemoveAtOldMaster))
     }
@@ -96,7 +101,8 @@ pub struct StoredEntry {
 /// What has happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Input {
-    /// The contender is in this phase. Give this input before those that result from the contender's outputs.
+    /// The contender is in this phase, such as waiting or holding. After each step of the contender, give the hold this input
+    /// first, and only then the inputs that result from the contender's outputs.
     Phase(Phase),
     /// The first join is about to be sent. A claim can be sent in the same pipeline, which saves a round trip.
     Starts,
@@ -111,7 +117,8 @@ pub enum Input {
     Pinged,
     /// The contender has granted the lock.
     Promoted,
-    /// A holder has returned, and the contender gives its grant back.
+    /// An earlier holder has returned on a new connection. The contender gives up its own grant, which the program was not told
+    /// of yet.
     Yields,
     /// The program has released the lock or given up. The commands of the leave come next.
     Leaves,
@@ -140,7 +147,8 @@ pub enum Input {
 }
 
 impl Input {
-    /// Returns the input that the hold needs before the commands for a contender's `output` are sent. `phase` is the contender's.
+    /// Returns `Leaves` if the contender's `output` is part of leaving the lock for good, and otherwise `None`. The hold has to
+    /// get that input before the commands for `output` are sent. `phase` is the contender's.
     pub fn before(output: &contender::Output, phase: Phase) -> Option<Self> {
         use contender::Output::{DropSeat, Leave, LeaveLine};
         let leaves = matches!(output, Leave | LeaveLine { .. } | DropSeat { .. });
@@ -189,7 +197,8 @@ pub enum KeyCheck {
 /// What a member asks of the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Claim {
-    /// A new entry, before the join. It is made only if the join is likely to find the lock free.
+    /// Make a new reservation before the member has joined the lock channel. The server does that only if the join is likely to
+    /// find the lock free.
     Early,
     /// A new entry, after the contender's grant.
     New,
@@ -200,7 +209,7 @@ pub enum Claim {
 /// What the server says to a [`Claim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// The entry is there, for its full life.
+    /// The server has made or renewed the entry, so the whole time until its expiry begins anew.
     Kept,
     /// Another holder's entry excludes it.
     Taken,
@@ -254,7 +263,8 @@ pub enum Output {
     StorePeriod(Time),
     /// Cut the expiry of the key back to the end of its period. Renewals of the reservation may have extended it.
     TrimPeriod,
-    /// End the connection. Even a fresh answer of the server came too late to rule out that a waiter is reaping it.
+    /// End the connection instead of reporting the grant. The hold has asked the server for a sign of life, but the connection's
+    /// deadline has passed even with that answer. So a waiter may be reaping the connection.
     GiveUpConnection,
 
     /// The grant has to wait, because an entry excludes it.
@@ -296,11 +306,11 @@ pub enum Storage {
 pub enum Failure {
     /// No renewal was confirmed within the session timeout.
     Deadline,
-    /// See [`Verdict::Taken`].
+    /// A claim has found another holder's entry, which excludes this hold ([`Verdict::Taken`]).
     Taken,
-    /// See [`Verdict::Gone`].
+    /// The hold's reservation has expired or was removed, as a claim has found ([`Verdict::Gone`]).
     Gone,
-    /// See [`KeyCheck::Unknown`].
+    /// The server cannot tell whether another hold has an entry: it is loading its data, or moving the keys to another node.
     Unknown,
 }
 
@@ -311,7 +321,7 @@ pub enum Ending {
     Failed,
     /// The lock was held, and is lost.
     Lost,
-    /// The lock is still held by its reservation.
+    /// The holder has lost its connection, but its reservation keeps the lock, so it can return on a new one.
     Away,
     /// The member has left.
     Departed,

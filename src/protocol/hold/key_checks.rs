@@ -7,7 +7,8 @@
 use super::io::KeyCheck;
 use crate::protocol::{Mode, Time};
 
-/// The shortest time between two key checks. Only one writer checks the keys, but there can be many readers.
+/// The shortest time between two key checks of a waiter. It is longer for readers: many of them can be checking the same lock at
+/// once, but only one writer.
 const WRITER_GAP: Time = Time::from_millis(22);
 const READER_GAP: Time = Time::from_millis(200);
 

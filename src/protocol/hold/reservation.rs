@@ -21,11 +21,13 @@ pub(super) enum Reservation {
     Idle,
     /// A claim was sent at this time, together with the first join and before any grant.
     Early(Time),
-    /// The early claim from this time has made the entry. The contender has not decided yet.
+    /// The claim that was sent with the first join, at this time, has made the entry. The contender has not yet decided whether
+    /// it gets the lock.
     Ready(Time),
     /// The contender has granted the lock, and there is no entry yet.
     Wanted(Schedule),
-    /// Another hold's entry is in the way. The member waits with key checks, which cost the server a tenth of a claim.
+    /// Another hold's entry prevents the reservation. The member repeats key checks until that entry is gone. It does not repeat
+    /// the claim, which costs the server ten times as much.
     Blocked(Schedule),
     /// The entry exists. `confirmed` is when the latest successful claim was sent.
     Kept { confirmed: Time, renewal: Schedule },
@@ -69,7 +71,8 @@ impl Reservation {
         )
     }
 
-    /// Records the contender's grant.
+    /// Records that the contender has won the lock, so the hold needs a reservation. A claim is due at once, unless one was sent
+    /// early, with the join. That one is then awaited, or its entry is kept.
     pub(super) fn promote(&mut self, timeouts: HoldTimeouts) {
         *self = match *self {
             Self::Idle | Self::Removed => Self::Wanted(AT_ONCE),
@@ -79,7 +82,8 @@ impl Reservation {
         };
     }
 
-    /// Records that the contender has no grant. Returns `true` if the entry has to be removed.
+    /// Records that the contender is not the holder, and so needs no reservation. Returns `true` if a claim has made an entry, or
+    /// may still make one, which has to be removed.
     pub(super) fn demote(&mut self) -> bool {
         match self {
             Self::Ready(_) | Self::Wanted(Schedule::SentAt(_)) => return self.remove(),

@@ -23,7 +23,7 @@ use crate::protocol::{HoldTimeouts, Mode, Mutant, Mutation, Phase, Time};
 pub struct Hold {
     rules: Rules,
     state: State,
-    /// The phase of the contender through which the hold waits or holds.
+    /// What this hold's contender is doing, for example joining the lock channel, waiting there, or holding.
     phase: Phase,
     guard: Guard,
     /// Since when the hold's grant has waited for an entry.
@@ -44,9 +44,10 @@ enum State {
     },
     /// The contender has granted the lock, and the fencing token is on its way.
     Drawing,
-    /// The contender has granted the lock, but an entry stands in the way.
+    /// This member is next on the lock channel, but an entry on the server keeps it out. The program still waits.
     Withheld,
-    /// The hold has the grant, with this fencing token. The program has not been told yet.
+    /// The lock is granted, but the program has not been told yet. The fields are the fencing token, and whether the server has
+    /// confirmed since the grant that the member is still there.
     Granted(Option<u64>, SignOfLife),
     /// The lock was held on another connection. The hold waits for the server to confirm that the reservation still stands.
     Returning,
@@ -80,7 +81,9 @@ struct Reserving {
     reservation: Reservation,
     /// When the program asked for a verification. Only a renewal that is sent after this time answers it.
     verifying: Option<Time>,
-    /// Whether the fencing token may be from before the return of an earlier holder.
+    /// Whether the server has put off this hold's claim, because of a pause or because the claim assumed wrong facts. An earlier
+    /// holder may have returned meanwhile. So a fencing token that was already drawn is dropped when the claim succeeds, and a
+    /// new one is drawn.
     has_early_token: bool,
 }
 
@@ -90,7 +93,7 @@ enum Period {
     Unsent,
     /// This connection has sent the period, so the server may have it.
     Sent,
-    /// The holder has returned, and the server may have a period from its earlier connection.
+    /// The holder has returned on a new connection. The server may still have a period that it sent on the old one.
     Inherited,
     Refused,
 }
@@ -102,7 +105,7 @@ impl Guard {
 }
 
 impl Hold {
-    /// Returns the hold of an acquire.
+    /// Returns the state for a new acquire, which is still joining the lock channel and has no grant yet.
     pub fn new(rules: Rules, mutation: Mutation) -> Self {
         let guard = if rules.reserves {
             Guard::reserving(Reservation::Idle)
@@ -153,7 +156,8 @@ impl Hold {
             (Timer::Ask, Guard::ChecksKeys(key_checks)) => {
                 let is_blocked =
                     self.phase == Phase::Held && key_checks.result() == Some(KeyCheck::Taken);
-                // Without `blocked_since` the answer is from before the grant, and may be out of date. So check again at once.
+                // The key check has found another hold's entry. If `blocked_since` is not set, that answer came before this
+                // member was next on the lock channel, and the entry may be gone by now. So check again at once.
                 let at = |since| self.next_key_check(since, key_checks.answered_at);
                 is_blocked.then(|| self.blocked_since.map_or(Time::ZERO, at))
             }
@@ -190,7 +194,8 @@ impl Hold {
         self.phase == Phase::Held && !counts && !self.mutation.is(Mutant::GrantUnreserved)
     }
 
-    /// Tells whether the grant is known to be held back, and does not merely wait for a reply of the server.
+    /// Tells whether the contender has won the lock, but the program is not told because something is known to be in the way,
+    /// such as another hold's entry. `false` if the grant merely waits for a reply of the server.
     pub fn is_blocked(&self) -> bool {
         self.state == State::Withheld
     }
@@ -240,7 +245,8 @@ impl Hold {
         (leaves_reservation || leaves_period) && !self.mutation.is(Mutant::LeaveAloud)
     }
 
-    /// Tells whether `other` can share the contender's grant without a key check of its own.
+    /// Tells whether `other`, another request on the same membership, may be granted the lock on the strength of this hold's key
+    /// check. It may not if the server could not answer that check, and `other` uses periods and so needs an answer.
     pub fn vouches_for(&self, other: &Self) -> bool {
         !matches!(self.guard, Guard::ChecksKeys(PendingKeyChecks { latest: KeyCheck::Unknown, .. }))
             || other.accepts(KeyCheck::Unknown)
@@ -333,7 +339,8 @@ impl Hold {
         }
     }
 
-    /// Records that another hold of the same contender has ended. Its period may go on, so the member must leave silently.
+    /// Takes over the end of the period of `other`, an ended hold of the same contender. If the member leaves before then, it
+    /// must not announce that. The waiters then ping again and repeat their key checks, and so find the period.
     pub fn outlast(&mut self, other: &Self) {
         self.period_ends = self.period_ends.max(other.period_ends);
     }
@@ -342,7 +349,8 @@ impl Hold {
         if let Guard::ChecksKeys(key_checks) = &mut self.guard {
             key_checks.has_checked = false;
         }
-        // A writer with a seat is seldom alone, so it will ping. Its key check follows that ping, or else its grant.
+        // A writer that joins with a seat is seldom alone, so it will ping, and each ping is followed by a key check. A check
+        // here would be wasted. If it does not ping, the keys are checked at its grant.
         if !seated {
             self.check_keys(Mutant::NoLookAtJoin);
         }
@@ -353,7 +361,8 @@ impl Hold {
         }
     }
 
-    /// Sends a key check. A hold with a reservation needs none, because its claim finds the entries of others.
+    /// Sends a key check. A hold with a reservation needs none, because its claim finds the entries of others. `unless` is the
+    /// deliberate fault with which tests leave this check out.
     fn check_keys(&mut self, unless: Mutant) {
         let Guard::ChecksKeys(key_checks) = &mut self.guard else { return };
         key_checks.has_checked = true;
@@ -371,7 +380,8 @@ impl Hold {
         self.promote();
     }
 
-    /// Takes a contender's grant. On a shared connection that may be the contender of another reader that already holds.
+    /// Tells the hold that a contender has won the lock for it, so that it moves on towards reporting the grant. On a shared
+    /// connection, that may be the contender of another reader that already holds the lock.
     pub fn promote(&mut self) {
         (self.phase, self.blocked_since) = (Phase::Held, None);
         if let Guard::Reserves(reserving) = &mut self.guard {
@@ -447,8 +457,8 @@ impl Hold {
         }
     }
 
-    /// Handles the reply to `Output::DrawToken`. A token that was drawn with a join that found other members is dropped: one of
-    /// them may get the lock first, with a higher token.
+    /// Handles the fencing token that the server has sent for `Output::DrawToken`. A token can be drawn early, together with the
+    /// join. If the acquire then has to wait, that token is dropped: another member may get the lock first, with a higher token.
     fn take_token(&mut self, token: u64) {
         match self.state {
             State::Drawing => self.state = State::Granted(Some(token), SignOfLife::None),
@@ -472,7 +482,8 @@ impl Hold {
                 return;
             }
         }
-        // Ask for a sign of life only once. If that answer is slow too, so is the connection, and no fresher one is possible.
+        // Before reporting the grant, get a fresh reply from the server if the latest one is too old, or does not show that the
+        // server is still the master. Ask only once: on a slow connection, every reply is old when it arrives.
         let is_recent = of_connection.allows_grant(self.rules.unavailable, now);
         if sign == SignOfLife::None && !(is_recent && evidence.is_master) {
             self.state = State::Granted(token, SignOfLife::Asked);
@@ -525,7 +536,8 @@ impl Hold {
         }
     }
 
-    /// Removes an entry for which the contender has no grant.
+    /// Removes this hold's reservation if the contender is neither joining nor holding. A claim can be sent with the join, before
+    /// it is known that the contender has to wait. That reservation would keep out the members ahead.
     fn unreserve_if_waiting(&mut self) {
         let Guard::Reserves(reserving) = &mut self.guard else { return };
         let is_early = matches!(reserving.reservation, Reservation::Ready(_));
@@ -598,7 +610,8 @@ impl Hold {
         match verdict {
             Verdict::Kept => self.confirm(sent),
             Verdict::Skipped => self.set_reservation(Reservation::Wanted(AT_ONCE)),
-            // The void claim may have made an entry. Repeat it right away, or a leave in between would not remove that entry.
+            // The claim assumed wrong facts about the server, such as an old term, but may still have made an entry. Repeat it at
+            // once: if the member left before that, it would not remove the entry.
             Verdict::Void => self.ask(now),
             Verdict::TooNew(wait) => {
                 let again = now + wait.min(ASK_IN_PAUSE);
@@ -674,8 +687,8 @@ impl Hold {
             && reserving.reservation.remove()
         {
             self.emit(Output::Unreserve);
-            // Renewals have extended the key that also holds the period, so its expiry has to be cut back. For a reader, the
-            // removal of the entry does that by itself.
+            // A writer's reservation and its period are in one key, and each renewal has put off that key's expiry. Cut the
+            // expiry back, or the key would outlast the period. For a reader, removing the reservation already does that.
             let may_have_period = matches!(self.period, Period::Sent | Period::Inherited);
             if may_have_period && self.rules.mode == Mode::Exclusive {
                 self.emit(Output::TrimPeriod);
@@ -688,8 +701,9 @@ impl Hold {
         };
     }
 
-    /// Records that the server has refused [`Output::Unreserve`], for example because it is moving the key. If the hold is
-    /// leaving, another connection has to remove the entry. Not so if it still waits: a late removal could delete its next entry.
+    /// Records that the server has refused to remove the reservation ([`Output::Unreserve`]), for example because it is moving
+    /// the key. If the member is leaving, another connection has to remove it. If the member still waits for the lock, that is
+    /// not done: such a late removal could delete the reservation that the member makes next.
     pub fn not_unreserved(&mut self) {
         if matches!(self.state, State::Releasing | State::GivingUp) {
             self.emit(Output::Ended(Ending::Orphaned));

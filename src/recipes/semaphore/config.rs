@@ -9,8 +9,9 @@ use crate::lock::driver::{Limit, Refusals, Refused};
 use crate::protocol::shape::{Role, Shape};
 use crate::protocol::{Mode, Names};
 
-/// The numbers of a semaphore's inner locks, its parts. `PLAIN` is the lock with the semaphore's own name: the gate. `BUSY_GATE`
-/// is the same lock without `fail_when_locked`. An acquire that does not wait for a permit uses it to queue at the gate.
+/// The indexes of a semaphore's parts. `PLAIN` is the gate: the lock with the semaphore's own name. `BUSY_GATE` is the same lock
+/// without `fail_when_locked`. A try uses that one to queue at the gate, because a permit may be free although other clients are
+/// at the gate.
 pub(super) const PLAIN: usize = 0;
 pub(super) const BUSY_GATE: usize = 1;
 /// The lobby is a lock that all clients can hold at once, as readers. It only gives them a connection on which to count the
@@ -96,8 +97,8 @@ impl SemaphoreConfig {
             options.fencing(false).fencing_clock(false);
         }
         if matches!(self.shape, Shape::Semaphore(_)) && part < SIZE {
-            // The gate needs no reservation, since only the slots limit the holders. A reservation would block the queue after a
-            // waiter's crash.
+            // This part is a gate. It gets no reservation, because the slots alone limit the number of holders. If a waiter
+            // crashed while it held the gate, its reservation would block all waiters behind it.
             options.reconnect(false).is_gate = true;
         }
         options.fail_when_locked &= part != BUSY_GATE;

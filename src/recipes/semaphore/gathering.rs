@@ -66,8 +66,8 @@ impl Gathering {
                     return Ok(Some(held));
                 }
             }
-            // During a new master's pause no slot is free. Wait at all of them at once: trying each in turn would take a round
-            // trip each.
+            // During a new master's pause, even the slots that look free are not granted. Treat them as used, so that the client
+            // waits at all slots at once. Trying them one by one would cost a round trip each.
             if is_paused {
                 self.used.append(&mut self.free);
             }

@@ -22,7 +22,7 @@ pub(super) struct HolderCheck {
     /// a waiter to which the server has offered it.
     counting: Option<Counting>,
     unanswered: Vec<usize>,
-    /// The connection on which the check has joined slots.
+    /// The connection on which this check waits at the slots' lock channels for their holders to answer.
     pub(super) connection: Option<ConnectionId>,
     begun: Instant,
     ends_at: Instant,
@@ -37,10 +37,11 @@ impl HolderCheck {
         limit: Limit,
         now: Instant,
     ) -> Self {
-        // A silent holder without a session timeout gets no note that a later check could continue from. So this one check has to
-        // last longer than `unavailable_timeout` to reap it.
+        // No note is stored about a silent holder that has no session timeout, so a later check would have to time its silence
+        // from the start. To reap such a holder, a single check has to last longer than `unavailable_timeout`.
         let time = limit.bounded(now + config.patience() * 3).saturating_duration_since(now);
-        // If the client has its slots already, the check delays its grant, so halve the time.
+        // If the client already holds the slots that it needs (`own`), its program waits only for the end of this check of the
+        // other holders. So give the check half the time.
         let time = if own.is_empty() { time } else { time / 2 };
         let mut counting = Counting::new(part, Scope { slots: true, ..Scope::default() });
         counting.is_of_crowd = true;

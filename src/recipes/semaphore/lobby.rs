@@ -11,7 +11,8 @@ use crate::lock::driver::{Limit, Parts};
 /// How many slots a client tries before it queues.
 const MOST_TRIES: usize = 16;
 
-/// How a client leaves the lobby.
+/// How the fast path of a semaphore ends, in which a client tries free slots without queueing at the gate: with a slot, or with
+/// the client having to queue.
 pub(super) enum Exit {
     /// The client holds this slot.
     Seated(usize),
@@ -54,8 +55,8 @@ impl Lobby {
                     self.step = Step::Counting(Counting::new(LOBBY, scope));
                 }
                 Step::Counting(counting) => {
-                    // The first count is sent together with the join, which has its own time limit. So start the count's limit
-                    // after the join.
+                    // The first count of the slots is sent together with the join, so its answer cannot come before the join's.
+                    // The join has its own time limit. So keep restarting the count's time limit until the join is done.
                     if !has_joined {
                         counting.postpone();
                     }

@@ -21,12 +21,14 @@ const FIRST_CALLS: usize = 10;
 /// the queue, and doubles with each run that finds it at the same place.
 const OTHERS_CALL_EVERY: Duration = Duration::from_secs(1);
 const MOST_DOUBLINGS: u32 = 6;
-/// How many slots the script examines after a release, on average. Most releases name one slot, and a few have it examine all.
+/// A release asks the server to offer its slot to a waiter. At random, this many releases in `permits` have it examine all slots
+/// instead, because some holders release or crash without asking. So that costs about this many slots for each release, on
+/// average.
 const SLOTS_PER_RELEASE: usize = 8;
 /// For how long a client does without offers after the server has forbidden them.
 const FORBIDDEN_FOR: Duration = Duration::from_secs(60);
 
-/// Runs the script for offers of one semaphore, on one connection.
+/// Runs the Lua script that offers a semaphore's free slots to its first waiters, always on the same connection.
 pub(super) struct OfferQueue {
     lobby: Arc<Names>,
     connection: ConnectionId,
@@ -37,8 +39,9 @@ impl OfferQueue {
         Some(Self { lobby: Arc::new(Role::Lobby.under(&config.plain).ok()?), connection })
     }
 
-    /// Tells the server to offer the slots that were just released; `slot` is the first of them. At random, some calls ask to
-    /// offer all free slots, because some holders release or crash without making this call.
+    /// After a release, tells the server to offer the released slots to waiters; `slot` is the first of them. If the hold had
+    /// several slots, the server is asked to offer all free ones. The same happens at random after other releases, to find the
+    /// slots of holders that have crashed or have released without telling the server.
     pub(super) fn pass(&self, slot: u32, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let is_for_all =
             config.take() > 1 || parts.random() as usize % config.permits() < SLOTS_PER_RELEASE;
@@ -80,11 +83,11 @@ pub(super) struct Offers {
     pub(super) has_to_check: bool,
 }
 
-/// A ticket lasts as long as its connection.
+/// A waiter's place in the queue for offers. It is lost when the connection on which it was drawn ends.
 struct Ticket {
     queue: OfferQueue,
     mailbox: Mailbox,
-    /// `None` until the server has answered the draw.
+    /// The ticket's number. `None` until the server has answered the request for a ticket.
     number: Option<u64>,
     /// When the latest run of the script was answered. `None` while an answer is outstanding.
     answered_at: Option<Instant>,
@@ -93,11 +96,13 @@ struct Ticket {
     /// The slot that the server has offered, until the waiter declines it.
     offer: Option<usize>,
     ahead: u64,
-    /// How many runs in a row have found `ahead` unchanged.
+    /// How many answers of the server in a row have shown the same number of waiters `ahead`, up to `MOST_DOUBLINGS`. Each one
+    /// doubles the time until the waiter runs the script for offers again.
     stays: u32,
     is_full: bool,
     is_behind_blocked: bool,
-    /// Whether later waiters have been told that this one waits for holders.
+    /// Whether this waiter shows later waiters that it is blocked: it waits for holders although some slots are free. They must
+    /// not pass it, so they cannot use those slots either.
     is_blocked: bool,
 }
 

@@ -97,8 +97,8 @@ impl Places {
                         return Ok(None);
                     };
                     count.refuse_again(config, limit, parts.now())?;
-                    // Try the lowest free slot first. Start the others at a random one, so that clients that collide there do not
-                    // collide again.
+                    // Try the lowest free slot first. Other clients may pick the same one, so go through the remaining slots from
+                    // a random starting point. Otherwise those clients would collide at each further slot too.
                     if let [_, rest @ ..] = &mut count.free[..] {
                         rest.rotate_left(parts.random() as usize % rest.len().max(1));
                     }

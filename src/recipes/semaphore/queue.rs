@@ -19,8 +19,9 @@ use crate::redis::resp::OfferStep;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Entrance {
     ForOffers,
-    /// The client needs several slots, or others may have another number of permits. To take an offer, it would join the size
-    /// lock, whose name shows its number. A wrong number there, however briefly, would make clients with the right one fail.
+    /// The client takes no offers, because it needs several slots, or because other clients may have another number of permits.
+    /// Taking an offer means joining the size lock, which shows this client's number to the others. If that number is the wrong
+    /// one, even a brief stay there would make clients with the right one fail.
     WithoutOffers,
     /// The client has given up a slot because another client may have a different number of permits. That client may have seen
     /// ours and given up too. So this one must not fail at once, or neither would get the slot.
@@ -28,8 +29,9 @@ pub(super) enum Entrance {
 }
 
 pub(super) struct Queue {
-    /// Before this time, an acquire that does not wait must not fail because the slots look full. After `AfterYielding`, the
-    /// other client may be about to give its slot up too.
+    /// Before this time, an acquire that does not wait must not fail because all slots look taken. This matters if the client has
+    /// just given up a slot because another one may use a different number of permits (`AfterYielding`). That client may be about
+    /// to give up its slot too, and if both failed, neither would get one.
     refusable_at: Instant,
     step: Step,
     offers: Offers,
@@ -39,14 +41,16 @@ pub(super) struct Queue {
     pub(super) had_ticket: bool,
     /// Set if an acquire that does not wait for a permit has found others at the gate, and queues there for its turn.
     turn: Option<TurnAtGate>,
-    /// `None` without the option `reconnect`.
+    /// The client's questions about the slots' reservations, which show how many permits are held and whether a new master
+    /// pauses. `None` without the option `reconnect`.
     reservations: Option<Reservations>,
     /// Until when the client waits for an offer once it holds the gate. After that it joins the slots itself.
     offered_by: Option<Instant>,
     size: SizeCheck,
-    /// Whether the client has waited behind the holders of all slots. They have answered then, so no `HolderCheck` is needed.
+    /// Whether the client has waited at every slot, and so has had an answer from each holder. It then needs no separate search
+    /// for silent holders (`HolderCheck`).
     has_met_holders: bool,
-    /// When the client last began a `HolderCheck` while it waited at the gate.
+    /// When the client, while it waited at the gate, last began to ask the holders of all slots for a sign of life.
     checked_at: Option<Instant>,
 }
 
@@ -56,7 +60,8 @@ enum Step {
     /// Like `Waiting`, but the client meanwhile looks for silent members of the slots.
     Checking(HolderCheck),
     Offered(SlotAttempt),
-    /// In `Counting` and `Gathering` the client holds the gate.
+    /// The client holds the gate, and counts which slots are in use. In the next step, `Gathering`, it still holds the gate, and
+    /// acquires the slots that it needs.
     Counting(Counting),
     Gathering(Gathering),
     /// The client holds these slots, and checks that nobody has another number of permits.
@@ -119,7 +124,8 @@ impl Queue {
         parts.give_up(self.gate());
     }
 
-    /// Whether the client has to check the holders of the other slots before it reports its own grant.
+    /// Whether this client still has to ask the holders of the other slots for a sign of life, before it reports its own grant.
+    /// The server chooses one waiter to do that for all, so that silent holders get reaped.
     pub(super) fn has_to_check(&self) -> bool {
         self.offers.has_to_check && !self.has_met_holders
     }
@@ -156,8 +162,8 @@ impl Queue {
             self.size.advance(config, parts, limit)?;
         }
         Ok(match (&mut self.step, &self.size) {
-            // Another client has a different number of permits. Give up the slots, and count again while holding the gate. The
-            // acquire fails only if the other number is still in use then.
+            // Another client seems to use this semaphore with a different number of permits. Give up the slots, and check the
+            // size locks again while holding the gate. The acquire fails only if the other number is still in use then.
             (_, SizeCheck::Disputed) => {
                 parts.give_up_from(SIZE);
                 self.offers.show_blocked(false, config, parts);
@@ -198,15 +204,16 @@ impl Queue {
                 let slots = gathering.advance(config, parts, limit)?;
                 let left = config.permits() - gathering.queued(parts);
                 self.has_met_holders |= left == 0;
-                // A waiter for one permit of a fixed number is blocked only if no slot is free. Later waiters see that from their
-                // own count, so they need not be told.
+                // Tell later waiters whether this one is held up although slots are free, since they cannot use those slots
+                // either. That cannot happen if it wants one permit and the number of permits is fixed: it then waits only while
+                // no slot is free, which the others see for themselves.
                 if config.take() > 1 || config.options.resizable {
                     self.offers.show_blocked(left < config.take(), config, parts);
                 }
                 slots.map(Step::Seated)
             }
-            // Keep the gate until we hold the size lock, whose name shows our number of permits. Otherwise the gate's next holder
-            // would not see that number.
+            // The client has its slots, but keeps the gate until it also holds the size lock, whose name shows its number of
+            // permits. Otherwise the gate's next holder could not see whether the two disagree about that number.
             (Step::Seated(_), SizeCheck::Open { is_held: false, .. }) | (Step::Done(_), _) => None,
             (Step::Seated(slots), size) => {
                 let done = matches!(size, SizeCheck::Agreed).then(|| Step::Done(slots.clone()));
@@ -243,9 +250,9 @@ impl Queue {
         Ok(draws_now.then_some(Step::Waiting))
     }
 
-    /// Begins a search for silent holders of the slots if the server has asked for one, or if a member of the gate stays silent.
-    /// A dead host often has members at the gate and at slots. Leaving notes at the slots now lets all of them be reaped after
-    /// one wait. Otherwise the wait for the slots would begin only after that for the gate.
+    /// Begins a search for silent holders of the slots, if the server has asked for one, or if a member of the gate stays silent.
+    /// A dead host often has members both at the gate and at slots, and each can be reaped only after it was seen silent for long
+    /// enough. Storing notes about the slots' holders at once lets these waits run together, and not one after the other.
     fn check_slots(
         &mut self,
         config: &SemaphoreConfig,
@@ -255,8 +262,8 @@ impl Queue {
         let silent_since = parts.wait_status(self.gate()).scans_since;
         let is_due = self.offers.has_to_check
             || silent_since.is_some_and(|since| {
-                // A check can end before it has left its notes. So repeat it when the gate's member has been silent for four
-                // times as long as at the previous check.
+                // A check of the slots can end before it has stored its notes about silent holders. So repeat it when the silent
+                // member of the gate has been silent for four times as long as at the previous check.
                 let latest = self.checked_at.unwrap_or(since).saturating_duration_since(since);
                 parts.is_due(since + (latest * 4).max(config.patience() / 2))
             });

@@ -74,7 +74,8 @@ enum Step {
     Queue(Box<Queue>),
     /// The client holds these slots, and checks the holders of the others before it reports the grant.
     Checking(Box<HolderCheck>, Vec<usize>),
-    /// A single attempt begins again at this time.
+    /// An acquire that does not wait has failed because of the server, during or soon after a new master's pause. It starts again
+    /// at this time.
     Resting(Instant),
     /// The client holds this slot after a wait. Others probably wait too, so its release tells the server to offer them the slot.
     Holding(OfferQueue, u32),
@@ -101,8 +102,8 @@ impl Recipe for Semaphore {
             && let Some(connection) = parts.connection(main)
             && let Some(offers) = OfferQueue::new(&self.config, connection)
         {
-            // A slot that was released during the check of the holders was not offered, because this client's subscription made
-            // it look used.
+            // To check the holders of the other slots, this client has subscribed to their lock channels. A slot that was
+            // released meanwhile therefore looked used, and no waiter got an offer for it. Ask the server to make those offers.
             if has_checked {
                 offers.tell(OfferStep::Serve(0), &self.config, parts);
             }
@@ -131,9 +132,9 @@ impl Semaphore {
         queue.had_ticket
     }
 
-    /// Restarts a single attempt that has failed because of the server, during a new master's pause or soon after: all permits
-    /// may be free then. The slots retry by themselves, as any lock does, but the gate and the counts know nothing of the pause.
-    /// Returns whether the attempt restarts.
+    /// Restarts an acquire with `Limit::Once` if a server fault has ended it during a new master's pause or soon after. All
+    /// permits may be free then, so giving up would be wrong. Slots retry by themselves, as any lock does, but the wait at the
+    /// gate and the counting of free slots know nothing of the pause. Returns whether the acquire restarts.
     fn retries(&mut self, error: Option<&Error>, parts: &mut dyn Parts) -> bool {
         if let Step::Queue(queue) = &self.step
             && let Some(end) = queue.pause_ends(&self.config, parts)

@@ -15,7 +15,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// server little more than a short one.
 const WAITERS_PER_STEP: usize = 4;
 
-/// The questions of one wait at the gate.
+/// What one waiter at a semaphore's gate has asked the server about the reservations of the slots, and the latest answer.
 #[derive(Default)]
 pub(super) struct Reservations {
     mailbox: Option<Mailbox>,
@@ -35,7 +35,8 @@ struct Answer {
 }
 
 impl Reservations {
-    /// Reads an answer, and asks again when that is due. `gate` is the part that waits.
+    /// Reads the server's answer about the slots' reservations, if it has come, and asks again when that is due. `gate` is the
+    /// number of the part at which this client waits.
     pub(super) fn poll(&mut self, gate: usize, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let response = self.mailbox.as_ref().and_then(Mailbox::take);
         if let Some((asked, Response::Holders(holders))) = self.asked.zip(response) {
@@ -73,9 +74,10 @@ impl Reservations {
         }
     }
 
-    /// Whether all permits are really held, after a count has found too few slots without members (`is_crowded`). A member need
-    /// not be a holder: during a pause the first waiter joins all slots, and takes some time to leave them. So this asks for the
-    /// reservations. Holders without `reconnect` have none, so slots that keep their members for long enough count as held too.
+    /// Whether all permits are really held. `is_crowded` says that a count has found too few slots without members. That is no
+    /// proof, because a member need not be a holder: during a pause the first waiter joins all slots, and takes some time to
+    /// leave them. So this asks the server for the slots' reservations. Holders without `reconnect` have none, so the permits
+    /// also count as held if the slots stay crowded for long enough.
     pub(super) fn are_all_held(
         &mut self,
         is_crowded: bool,

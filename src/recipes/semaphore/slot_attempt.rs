@@ -17,7 +17,8 @@ pub(super) enum SizeCheck {
 }
 
 impl SizeCheck {
-    /// With `yields`, any client at the gate also counts as one with another number of permits.
+    /// Begins the check that no client uses a different number of permits. With `yields`, the check also fails if any client
+    /// waits at the gate, whatever its number.
     pub(super) fn new(yields: bool) -> Self {
         let scope = Scope { sizes: true, queue: yields, ..Scope::default() };
         Self::Open { counting: Counting::new(SIZE, scope), is_held: false }
@@ -69,9 +70,9 @@ pub(super) struct SlotAttempt {
 }
 
 impl SlotAttempt {
-    /// `is_first` says that no other client has our number of permits. The attempt then gives up if any client is at the gate.
-    /// That client may have another number, and up to version 0.4.0 it checks for ours only before it shows its own, so both
-    /// could miss the conflict.
+    /// `is_first` says that no other client was seen with our number of permits. The attempt then gives up if any client is at
+    /// the gate, because that client may have another number. Up to version 0.4.0, a client checks the size locks of others only
+    /// before it joins its own. So it could miss our number while we miss its number.
     pub(super) fn new(slot: usize, is_first: bool) -> Self {
         Self { slot, size: SizeCheck::new(is_first), answer_by: None }
     }
@@ -107,7 +108,8 @@ impl SlotAttempt {
         Ok(match self.size {
             SizeCheck::Disputed => Some(Outcome::OtherSize),
             SizeCheck::Agreed if is_held => Some(Outcome::Held),
-            // The server has answered the size check, but the slot is still undecided. So a member of the slot may be silent.
+            // The server has answered the check of the number of permits, so it works. Yet the slot is neither granted nor
+            // refused, so one of its members may be silent. Wait a limited time, and then treat the slot as taken.
             SizeCheck::Agreed => {
                 let answer_by = *self.answer_by.get_or_insert(parts.now() + config.patience());
                 parts.is_due(answer_by).then_some(Outcome::Taken)

@@ -12,17 +12,20 @@ use crate::redis::resp::ChannelList;
 /// The time before a count that the server has refused is repeated.
 const AFTER_REFUSAL: Duration = Duration::from_millis(250);
 
-/// Which channels and keys a count asks about. The reply is cheapest to read if none of them is in use.
+/// Selects what a client asks the server about a semaphore: on which channels it counts the subscribers, and which keys it
+/// checks. The reply is cheapest to read if none of them is in use.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scope {
-    /// The slots, the gate with its line, and the size lock that shows whether other clients have our number of permits.
+    /// Whether to ask which slots have members, whether any client is at the gate or in its line, and whether any client is at
+    /// the size lock for our number of permits.
     pub(super) slots: bool,
-    /// Also the periods and reservations of the slots. If there are some, that takes a second round trip.
+    /// Whether to ask for the slots' periods and reservations too. If there are any, it takes a second round trip to learn which
+    /// slots have them.
     pub(super) entries: bool,
     /// The size locks, which show whether any client has another number of permits. There is one for each possible number, so
     /// they are most of the cost.
     pub(super) sizes: bool,
-    /// The gate with its line, even without `slots`.
+    /// Whether to ask if any client is at the gate or in its line. `slots` includes this question.
     pub(super) queue: bool,
 }
 
@@ -32,7 +35,7 @@ pub(super) struct SlotCount {
     /// The slots that look free.
     pub(super) free: Vec<usize>,
     pub(super) has_queue: bool,
-    /// Whether slots have members, and whether any client has the same number of permits.
+    /// Whether any slot has a member. `has_own_size` says whether any client uses the same number of permits as this one.
     pub(super) has_members: bool,
     pub(super) has_own_size: bool,
     /// Another number of permits that some client has.
@@ -67,7 +70,8 @@ pub(super) struct Counting {
     /// When the server has to have answered, and when it may be asked again after a refusal.
     answer_by: Option<Instant>,
     rests_until: Option<Instant>,
-    /// The result of the first round trip, while the second one asks which slots have the entries.
+    /// The result of the first round trip, kept here while a second one asks which slots have the entries (reservations or
+    /// periods) that were counted.
     partial: Option<SlotCount>,
 }
 

@@ -27,7 +27,8 @@ pub(super) struct TurnAtGate {
     seen: Option<Vec<usize>>,
     /// When the queue last seemed to move, or had a reason to stand still.
     moved: Instant,
-    /// The highest number of waiters ahead since `moved`.
+    /// The most waiters that were ahead of this one at the gate since the time `moved`. For each of them, the acquire waits
+    /// longer before it concludes that the queue stands still.
     ahead: usize,
 }
 
@@ -37,8 +38,8 @@ impl TurnAtGate {
         Self { counting, counts_at, seen: None, moved: counts_at, ahead: 0 }
     }
 
-    /// Continues the wait at the gate. Fails if no permit is left, or if the queue stands still. Returns `true` once a count has
-    /// shown that waiting makes sense.
+    /// Continues to queue at the gate, for an acquire that does not wait for a permit. Fails if no permit is left, or if the
+    /// queue stands still. Returns `true` once a count of the slots has shown that it is worth staying in the queue.
     pub(super) fn wait(
         &mut self,
         offers: &Offers,

@@ -98,13 +98,15 @@ fn number(word: &[u8]) -> Option<u64> {
     std::str::from_utf8(word).ok()?.parse().ok()
 }
 
-/// Returns a function that names the channel of a block, by its level and its number.
+/// Returns a function that names the channel of a block: a range of 16^`level` consecutive tickets. The name is that of the
+/// channel `seats`, with the level and the block's number as its last 16 hex digits.
 fn block_names(seats: &[u8]) -> Option<impl Fn(u64, u64) -> Vec<u8>> {
     let stem = seats.get(..seats.len().checked_sub(16)?)?;
     Some(move |level, block| [stem, format!("{level:02x}{block:014x}").as_bytes()].concat())
 }
 
-/// Returns the lowest ticket in a block that belongs to a waiter and is not below `from`.
+/// Returns the lowest ticket that belongs to a waiter and is not below `from`, within one block of tickets. A block of level 0 is
+/// a single ticket, and each higher block consists of 16 blocks of the level below.
 fn lowest(has_waiter: &dyn Fn(u64, u64) -> bool, level: u64, block: u64, from: u64) -> Option<u64> {
     if block < from >> (4 * level) || !has_waiter(level, block) {
         return None;

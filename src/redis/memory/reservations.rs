@@ -81,8 +81,8 @@ struct Claim<'a> {
     pause: u64,
     /// For how long the server has to have been the master before this lock's pause is over.
     needed: u64,
-    /// For how long the server had been the master when the client asked the sentinels to confirm it. `votes_last` says for how
-    /// long their answers count.
+    /// How long the server had already been the master when the client asked the sentinels for their latest votes. `votes_last`
+    /// is how long such votes stay valid.
     vouched: u64,
     votes_last: u64,
     term: String,

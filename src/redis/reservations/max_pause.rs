@@ -14,7 +14,8 @@ use crate::protocol::{HoldTimeouts, Mutant, Mutation, drift_in};
 /// the program has not asked for so short a timeout.
 const LEAST_DEFAULT_SESSION: Duration = Duration::from_secs(1);
 
-/// The reservation time of all locks with `reconnect` at one URL.
+/// The parameter `max_pause` of a Sentinel URL. It sets the reservation time of all locks with `reconnect` at that URL, and so
+/// how long a new master pauses. Their session timeout and grace have to fit into it.
 #[derive(Clone, Copy, Debug)]
 pub struct MaxPause {
     pub(crate) span: Duration,
@@ -27,7 +28,8 @@ impl MaxPause {
         Self { span, mutation }
     }
 
-    /// The most that a session timeout and a grace may have together.
+    /// The largest sum of session timeout and grace that fits into the pause. The rest of the pause covers clock drift, and the
+    /// time for which old votes still let a holder renew at the old master.
     fn room(self) -> Duration {
         let votes = if self.mutation.is(Mutant::MaxPauseWithoutVotes) {
             Duration::ZERO
@@ -48,8 +50,9 @@ impl MaxPause {
         self.room().saturating_sub(grace).max(LEAST_DEFAULT_SESSION)
     }
 
-    /// Shortens the default grace `usual` to fit into the pause, but not below the library's default. If `session` is not set,
-    /// the grace leaves half of the available time for the session timeout, or the default session timeout if that is more.
+    /// Returns the grace for a lock that sets none. The session timeout and the grace together have to fit into `max_pause`, so
+    /// `usual` is shortened to what the session timeout leaves, but not below `GRACE`. If `session` is `None`, the session
+    /// timeout is taken to be half of the available time, or `SESSION_TIMEOUT` if that is more.
     pub(crate) fn default_grace(self, usual: Duration, session: Option<Duration>) -> Duration {
         let session = session.unwrap_or(SESSION_TIMEOUT.max(self.room() / 2));
         self.room().saturating_sub(session).max(GRACE).min(usual)

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use super::votes::{Quorum, VOTE_EVERY, VOUCHES_FOR};
 use crate::protocol::{Mutant, Mutation, Verdict};
 
-/// For how long a connection trusts the term that `INFO` has shown enough to store it on the server. Storing another term starts
-/// the pause again, and an idle connection may know only a term that is long over.
+/// For how long after `INFO` has shown the master's term a claim may store that term on the server. An idle connection may know
+/// only a term that is long over. Storing it in place of the present one would start the pause again.
 const SURE_FOR: Duration = Duration::from_secs(1);
 
 const MOST_CHANGES: u8 = 4;
@@ -21,20 +21,22 @@ const MOST_CHANGES: u8 = 4;
 /// expire, and the attempt fails.
 const AWAIT_VOTES: Duration = Duration::from_millis(100);
 
-/// What can prove that a term is older than its first claim.
+/// How a client can learn that a server was already the master before the first claim reached it. That time counts towards the
+/// server's pause.
 #[derive(Debug)]
 pub(crate) enum AgeSource {
-    /// The URL is a plain address. The uptime proves nothing: the server may have run for long before the address led to it.
+    /// Nothing proves for how long the server has been the master, because the URL is a plain address. Not even the uptime does:
+    /// the server may have run for a long time before the address began to lead to it.
     Nothing,
-    /// The server's uptime is the age of its term. `fixed_server=yes` promises that only one process answers at the address, and
-    /// never as a replica.
+    /// The server has been the master for its whole uptime. The URL's `fixed_server=yes` promises that: only one process answers
+    /// at the address, and it is never a replica.
     Uptime,
     /// The time for which a majority of the sentinels has named the master, or its uptime if that is shorter. `None` while there
     /// is no majority.
     Sentinels(Option<Quorum>),
-    /// The server is a cluster node. If it was never promoted, its uptime is the proof. Otherwise the proof is in the keys that
-    /// say since when it is the master. Each slot has its own such key, and a slot that has just moved here has none for this
-    /// term. So the keys of these slots, which the node is likely to keep, are read too.
+    /// The server is a cluster node. If it was never promoted from a replica, it has been the master for its whole uptime.
+    /// Otherwise the beginning of its term is read from keys on the server, one for each hash slot. A slot that has just moved
+    /// here has no such key for this term. So the keys of the listed slots, which the node is likely to keep, are read too.
     Node(Vec<u16>),
 }
 
@@ -45,10 +47,10 @@ pub(crate) struct AssumedTerm {
     pub(crate) is_sure: bool,
     /// The least age that the term is known to have. `None` if the server has not been asked yet.
     pub(crate) proven_age: Option<Duration>,
-    /// Whether the claim has to be followed by the commands whose replies go into [`AgeReplies`].
+    /// Whether the claim also has to ask the server for how long it has been the master. The replies go into [`AgeReplies`].
     pub(crate) asks_age: bool,
-    /// For how long the server had been the master when the sentinels last confirmed it. A new entry needs a confirmation from
-    /// after the pause.
+    /// The age of the term when the sentinels last named this server as the master. The script makes a new entry only if that was
+    /// after the pause: otherwise a holder could have returned at a still newer master.
     pub(crate) vouched_age: Duration,
     /// For how long the sentinels' votes count. Zero if the claim does not depend on recent votes.
     pub(crate) votes_last: Duration,
@@ -61,8 +63,9 @@ pub(crate) struct ClaimOutcome {
     pub(crate) term: String,
     pub(crate) age: Duration,
     pub(crate) is_in_pause: bool,
-    /// The pause is over, but the sentinels may have been asked before its end. A holder could then have returned at a still
-    /// newer master, so the script makes no entry. The verdict has the time until all answers from within the pause have expired.
+    /// Whether the script has made no entry although the pause is over, because the sentinels' votes for this master may date
+    /// from within the pause. Since those votes there may have been another failover, and an earlier holder may have returned at
+    /// that newer master. `verdict` then has the time until all such votes have expired.
     pub(crate) is_unvouched: bool,
 }
 
@@ -90,7 +93,8 @@ pub(crate) struct AgeReplies {
     pub(crate) never_asked_for_votes: bool,
     /// Whether the server's statistics show that it has been neither a replica nor told to take over.
     pub(crate) never_followed: bool,
-    /// For each slot of [`AgeSource::Node`], what its key says: which term the node is in, and for how long.
+    /// What a cluster node's keys say about its time as the master: a term, and the age of that term. There is one such key for
+    /// each hash slot in [`AgeSource::Node`].
     pub(crate) anchors: Vec<(String, Duration)>,
 }
 
@@ -118,7 +122,8 @@ pub(crate) struct MasterTerm {
     source: AgeSource,
     known: Option<KnownTerm>,
     questions: AgeQuestions,
-    /// How many replies in a row have had a new replication id.
+    /// How many replies in a row have shown another replication id than the one before. That id identifies the term, so above
+    /// `MOST_CHANGES` the server cannot be used for reservations.
     changes: u8,
     /// The script's result for the latest claim. It is kept until the claim's last reply shows whether its term was right.
     outcome: Option<ClaimOutcome>,
@@ -164,10 +169,12 @@ impl MasterTerm {
         matches!(self.source, AgeSource::Sentinels(_)) && self.quorum(now).is_none()
     }
 
-    /// Returns what a claim that is sent now should assume about the term.
+    /// Returns what this connection believes about the master's term, as arguments for the next claim. The script that makes the
+    /// claim cannot find out the term itself, because it may not call `INFO`.
     pub(crate) fn assume(&mut self, now: Instant) -> AssumedTerm {
         let epoch = self.epoch(now);
-        // The sentinels' epoch is part of the term. Without a majority, the epoch and so the term are unknown.
+        // With sentinels, a term is identified by the replication id and their epoch, a number that rises with each failover.
+        // Unless a majority of them names this master, the epoch is unknown, and so is the term.
         let known = self.known.as_ref().filter(|_| !self.lacks_quorum(now));
         let is_sure = known.is_some_and(|known| now < known.at + SURE_FOR);
         let term = known.map(|known| term(&known.replication_id, epoch)).unwrap_or_default();
@@ -176,8 +183,9 @@ impl MasterTerm {
             self.questions = AgeQuestions::Sent;
         }
         let vouched_age = self.vouched_age(&term);
-        // Make the script check the age of the sentinels' votes even while they have no majority. If a majority forms before the
-        // reply arrives, the claim is accepted, and would otherwise have skipped that check.
+        // With sentinels, the claim script also checks that the votes for this master are not from before the end of its pause.
+        // Ask for that check even while the votes form no majority. One may form before the reply arrives, and the claim would
+        // then be accepted without the check.
         let needs_votes = self.lacks_quorum(now) || self.age_of_votes(now).is_some();
         let votes_last = if needs_votes { VOUCHES_FOR } else { Duration::ZERO };
         AssumedTerm {
@@ -226,9 +234,9 @@ impl MasterTerm {
         &self.confirmed
     }
 
-    /// Returns the master's replication id, and the span of time in which the master has reported it. The span begins no earlier
-    /// than `since`. The caller uses both to find out whether the address leads to another master by now. `None` if that check is
-    /// not needed: with `fixed_server=yes`, with sentinels, and in a cluster.
+    /// Returns the master's replication id, and the span of time, from `since` at the earliest, in which the master is known to
+    /// have had it. If a new connection to the same address sees another id within that span, the address leads to another
+    /// master. `None` if that check is not needed: with `fixed_server=yes`, with sentinels, and in a cluster.
     pub(crate) fn id_at_plain_url(
         &self,
         since: Instant,
@@ -247,7 +255,8 @@ impl MasterTerm {
         self.replies.get_or_insert_default()
     }
 
-    /// Ends a claim whose replies cannot show the term, so that it is repeated. `None` if the server has refused the script.
+    /// Drops the result of a claim, because the replies do not show in which term it ran. Returns `Verdict::Void`, which makes
+    /// the hold repeat the claim. `None` if the server has refused the script, so that there is no result.
     pub(crate) fn discard(&mut self) -> Option<Verdict> {
         if self.replies.take().is_some() {
             self.questions = AgeQuestions::Due;
@@ -295,10 +304,13 @@ impl MasterTerm {
         self.changes = if earlier.is_some() { 0 } else { self.changes.saturating_add(1) };
         let shown = replies.map(|replies| match self.source {
             AgeSource::Node(_) => {
-                // `INFO` shows no promotion if the replica had never synchronised. `CLUSTER INFO` still shows its election.
+                // The node's uptime is the age of its term only if it was never promoted from a replica. `INFO` hides a promotion
+                // if the replica had never synchronised, so also check in `CLUSTER INFO` that the node has never stood for
+                // election.
                 let never_asked_for_votes =
                     replies.never_asked_for_votes || self.mutation.is(Mutant::ElectionForgotten);
-                // A master that loads a data file looks promoted in `INFO replication`. Its statistics show that it was not.
+                // After a master has loaded a data file, `INFO replication` makes it look like a promoted replica. So also use
+                // its statistics, which show whether it has ever been a replica.
                 let has_loaded =
                     replies.never_followed || self.mutation.is(Mutant::TakeoverForgotten);
                 let is_first = never_asked_for_votes && (has_loaded || !replication.was_promoted);
@@ -342,8 +354,9 @@ impl MasterTerm {
         verdict
     }
 
-    /// Judges a claim that the script has refused because the sentinels may have been asked before the pause ended. The claim is
-    /// repeated at once if the client has answers from after the pause, and otherwise when the next answers are due.
+    /// Decides when to repeat a claim that the script has refused because the sentinels' votes may be too old: a grant needs
+    /// votes from after the end of the pause. The claim is repeated at once if the client has such votes by now, and otherwise
+    /// when the next votes are due.
     fn judge_votes(
         &mut self,
         outcome: &ClaimOutcome,

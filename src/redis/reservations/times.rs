@@ -65,9 +65,9 @@ impl ReservationTimes {
         self.longest_met(names, own).unwrap_or(own.life).max(of_objects + self.extension(own))
     }
 
-    /// The time by which this entry was prolonged because the client has found sentinels that its URL does not name. Other
-    /// members prolong their entries by as much, so the pause has to include it. Zero if the URL sets a reservation time, which
-    /// is meant to cover all members.
+    /// By how much this entry lasts longer because the server is watched by sentinels that the URL does not name. Other members
+    /// prolong their entries by as much, so a new master's pause has to include this time. Zero if the URL sets
+    /// `reservation_time` or `max_pause`, which is meant to cover all members.
     fn extension(&self, own: &Entry) -> Duration {
         if self.least().is_zero() { own.life.saturating_sub(own.needed) } else { Duration::ZERO }
     }

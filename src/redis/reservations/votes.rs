@@ -20,7 +20,8 @@ pub struct Vote {
     pub sentinel: String,
     /// How many sentinels there are according to this one, including itself. `None` if it does not tell.
     pub sentinels: Option<usize>,
-    /// The locations of the master: by its name, and by each address.
+    /// The master that the sentinel names, in every form in which it is known: by its name, and by each of its addresses. The
+    /// vote counts for a server that matches any of them.
     pub master: Vec<String>,
     /// The sentinel's epoch for the master, which rises with each failover.
     pub epoch: u64,
@@ -68,7 +69,8 @@ pub struct SentinelVotes {
     /// majority.
     believed: Option<Vote>,
     accepts_minority: bool,
-    /// Whether a majority is needed even if the URL names too few for one.
+    /// Whether a majority of the sentinels has to name the master even if the URL lists too few of them for that. Without this
+    /// flag, one sentinel's answer is then enough.
     insists_on_majority: bool,
     mutation: Mutation,
 }
@@ -80,8 +82,9 @@ impl SentinelVotes {
         Self { votes: vec![None; named], accepts_minority, mutation, ..Self::default() }
     }
 
-    /// Requires a majority even if the URL lists too few sentinels. One sentinel that is cut off goes on naming the old master
-    /// for a while, and `max_pause` leaves no time for that.
+    /// Requires a majority of the sentinels even if the URL lists too few to form one. This is for URLs with `max_pause`. A
+    /// single sentinel that is cut off goes on naming the old master for a while, and the shortened pause of the new master would
+    /// not outlast that.
     pub fn insist_on_majority(&mut self) {
         self.insists_on_majority = !self.mutation.is(Mutant::MaxPauseByOneSentinel);
     }
@@ -114,13 +117,16 @@ impl SentinelVotes {
         votes
     }
 
-    /// How many sentinels have to agree. `None` if one answer decides: the URL allows that, or it lists so few of the sentinels
-    /// that the loss of one would leave no majority.
+    /// How many sentinels have to name the same master. `None` if one sentinel's answer is enough. That is so if the URL allows
+    /// it, or if the URL omits some sentinels and lists so few that one failure would leave no majority. After
+    /// `insist_on_majority` the result is never `None`.
     pub(crate) fn majority(&self) -> Option<usize> {
         let named = self.distinct().len() + self.unheard();
         let told = self.votes.iter().chain([&self.believed]).flatten();
         let told = told.filter_map(|vote| vote.sentinels).max().unwrap_or(named);
-        // A sentinel that was reset or set up anew knows only the others that it can reach, so the URL may list more.
+        // Take the number of sentinels from their own reports (`told`) or from the URL (`named`), whichever is higher. A sentinel
+        // that was reset or set up anew knows only those that it can reach, and too low a number would let a minority pass for a
+        // majority.
         let mut all = told.max(named);
         if self.mutation.is(Mutant::SentinelMayBeAlone) {
             all = told;

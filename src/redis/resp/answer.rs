@@ -59,7 +59,8 @@ pub(crate) enum Answer {
     Period { hold: u64, is_stored: bool },
     /// Whether an entry excludes the member, or why the server cannot tell now.
     KeysChecked(Result<KeyCheck, Box<Error>>),
-    /// The connection has joined, and is alone. The key check after the join has found no entry.
+    /// The lock is free: the connection has joined as the only member, and the key check has found no entry. `writers` is 1 if
+    /// the member is a writer, and 0 if it is a reader.
     Free { writers: u64 },
     /// The entries of one mode, or why the server cannot tell now. The list is empty if the user may not ask.
     Entries(Result<Vec<ListedEntry>, Box<Error>>),

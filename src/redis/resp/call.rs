@@ -14,7 +14,8 @@ pub(crate) static CALL: Script = Script::new(lua!("tickets.lua", "call.lua"));
 /// publishes the counter's value to the line.
 pub(crate) static CALL_STRAYS: Script = Script::new(lua!("tickets.lua", "call_strays.lua"));
 
-/// Only the first ticket, and then one in this many, makes its waiter run [`CALL_STRAYS`].
+/// Only the waiter with ticket 1, and then with one ticket in this many, runs [`CALL_STRAYS`]. That script searches the line for
+/// tickets from a lost counter or another database, which no call would reach.
 const STRAY_SEARCH_EVERY: u64 = 16;
 
 impl Commands {
@@ -58,8 +59,8 @@ impl Commands {
         // ticket `before`. For other calls, `Ticket::LIMIT` turns that check off, because nobody has that ticket.
         let before =
             Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
-        // Name the counter's key only if the script has to draw a ticket. A cluster refuses a script whose key has left a moving
-        // slot, and waiters that are refused leave the line.
+        // Pass the key of the ticket counter only if the script has to draw a ticket. While a cluster moves a hash slot, it
+        // refuses scripts whose key has moved already, and a waiter whose call is refused leaves the line.
         let keys: &[_] = if own == 0 { words![names.ticket_key()] } else { &[] };
         let arguments: [&[_]; 4] = [
             words![names.line(), names.seats(), names.channel(), names.ticket_channel(before)],

@@ -43,7 +43,8 @@ pub(super) const TEST_MESSAGE: &[u8] =
     b"{\"portalock\":\"Each connection sends this message to itself once, \
     to test whether the server delivers a message of this length to its sender without damage.\"}";
 
-/// What a login asks a server that may be a node of a cluster.
+/// Which extra questions go with the login at a server that may be a cluster node: the node's id, whether the cluster has several
+/// masters (`CLUSTER INFO`), both, or neither.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeQuestions {
     None,
@@ -57,7 +58,7 @@ pub(crate) enum NodeQuestions {
 pub(crate) enum Side {
     /// The connection that subscribes. It carries the member's name, so it is the one that other clients find and reap.
     Channels,
-    /// The other connection.
+    /// The connection without subscriptions. It sends the commands that RESP2 forbids on a subscribed connection.
     Rest,
 }
 
@@ -90,9 +91,12 @@ pub(crate) struct Commands {
     pub(crate) expected: ExpectedReplies,
     /// How many of the commands are health checks.
     pub(crate) checks: u64,
-    /// For each [`Expect::Pong`] and [`Expect::NoteRemoved`], after how much silence a waiter may reap the connection.
+    /// One time for each command that shows waiters that this connection is alive: a pong ([`Expect::Pong`]), or the removal of
+    /// the note about its silence ([`Expect::NoteRemoved`]). If the command is delayed for that time, a waiter may reap the
+    /// connection.
     pub(crate) owed: Vec<Duration>,
-    /// In a cluster, a key in the slot of the lock, for the write that checks for the slot's master. `None` without a cluster.
+    /// In a cluster, a key in the lock's hash slot. A harmless write to it tests whether the node is still the master of that
+    /// slot, because other nodes refuse the write. `None` without a cluster.
     guard: Option<String>,
     /// Whether the replies count only if the server is a master.
     pub(crate) need_master: bool,
@@ -222,8 +226,9 @@ impl Commands {
         self.asked.is_empty() && !self.need_master
     }
 
-    /// For RESP2, splits the commands into steps that each go to one of the two connections. If the server has to be asked
-    /// whether it is the master, that goes with the first step for [`Side::Rest`], where it costs no extra round trip.
+    /// Splits the commands into steps for RESP2, which needs one socket for subscriptions and one for all other commands
+    /// ([`Side::Rest`]). A step is a run of commands for the same socket. If the server has to be asked whether it is the master,
+    /// that question goes with the first step for the latter socket, where it costs no extra round trip.
     pub(crate) fn steps(&self) -> Vec<(Side, Self)> {
         let (mut steps, mut from, mut need_master) = (Vec::new(), 0, self.need_master);
         for run in self.asked.chunk_by(|one, next| one.side == next.side) {
@@ -441,7 +446,8 @@ impl Commands {
         self.count_all(Expect::Members(why), &[channel.into()]);
     }
 
-    /// Counts the members of a channel for an observer. In a cluster, a node that is not the slot's master refuses.
+    /// Counts the members of a channel for an observer, and makes sure that the count comes from the master. In a cluster, a node
+    /// that is not the master of the channel's hash slot answers with an error.
     pub(crate) fn count_at_master(&mut self, channel: &str) {
         self.guard();
         self.count(Members::Now, channel);
@@ -618,8 +624,8 @@ impl Commands {
         self.push(expect, words!["PUBSUB", "NUMSUB", SENTINELS_CHANNEL]);
     }
 
-    /// Sends a harmless write that the usual ACL rules allow. A replica refuses it, and so does a cluster node without the key's
-    /// slot.
+    /// Tests whether the server may grant this lock, by a harmless write that the usual ACL rules allow: it renews the expiry of
+    /// the counter of tickets. A replica refuses that, and so does a cluster node without the key's slot.
     pub(crate) fn touch_key(&mut self, names: &Names) {
         self.push(Expect::Touched, words!["EXPIRE", names.ticket_key(), TICKETS_EXPIRE_AFTER]);
     }

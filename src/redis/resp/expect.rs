@@ -40,10 +40,12 @@ pub(crate) enum Expect {
     Sentinels,
     /// The id of the node of a cluster.
     NodeId,
-    /// The reply to publishing a health check, or a pong for whose absence no waiter would reap this connection. A `BUSY` error
-    /// is ignored: the ping's sender repeats its ping, and a timeout detects a missing health check.
+    /// The reply to the `PUBLISH` of a health check, or of a pong that is not vital: no waiter would reap this connection if that
+    /// pong were missing. A `BUSY` error is ignored, because a ping without a pong is repeated, and a timeout detects a missing
+    /// health check.
     Publish,
-    /// The reply to a pong without which a waiter may reap the connection.
+    /// The reply to publishing a pong that must be delivered: if it is not, the waiter that pinged may reap this connection as
+    /// silent.
     Pong,
     /// The reply to removing the note that says that this connection is silent.
     NoteRemoved,
@@ -70,7 +72,8 @@ pub(crate) enum Expect {
     ExactMembers(u32),
     /// The number of members of a channel, and how many of them are readers.
     Writers(Members),
-    /// Like `Writers`, but counted in one atomic step with ping `number`.
+    /// The number of members of the lock channel, and how many of them are readers, counted in the same atomic step that
+    /// publishes the ping with this number.
     ExactWriters(u32),
     /// The next fencing token.
     Token,
@@ -121,7 +124,7 @@ pub(crate) enum Expect {
 /// Which command of a key check a reply belongs to. The check takes two commands if its keys are in different slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyCheckPart {
-    /// The check has only this command.
+    /// The key check is a single command, and this is its reply.
     Whole,
     First,
     Second,
@@ -132,15 +135,16 @@ pub(crate) enum KeyCheckPart {
 pub(crate) enum ClaimPart {
     /// The number of sentinels that watch a server at a plain URL.
     Sentinels,
-    /// The reply of `reserve.lua`. `is_extended` says that the entry was given a longer life than the member's timeouts and its
-    /// topology need.
+    /// The reply of `reserve.lua`. `is_extended` says that the reservation was made to live longer than the holder itself needs.
+    /// If the server turns out to have sentinels that the URL does not name, a claim without this extension has to be repeated.
     Script {
         is_extended: bool,
     },
     Uptime,
     /// `CLUSTER INFO`, which shows whether the node has ever asked for votes to replace its master.
     Elections,
-    /// Reads the key in another slot that says since when the node is a master.
+    /// The reply of `anchor.lua`: since when this cluster node is a master, according to the key that records this in another
+    /// cluster slot than the lock's.
     Anchor,
     /// `cluster-node-timeout`.
     NodeTimeout,
@@ -168,7 +172,7 @@ pub(crate) enum Members {
     AtJoin,
     /// The count follows ping `number`.
     BesidePing(u32),
-    /// A waiter checks whether a member has left, or an observer counts.
+    /// The count is not part of a join or a ping: a waiter checks whether a member has left, or an observer asks.
     Now,
 }
 
@@ -184,18 +188,19 @@ pub(crate) enum BadReply {
 /// What a refused command was for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// To draw a fencing token. The refusal matters only if the member still waits for a token.
+    /// The command was to get a fencing token. Its refusal matters only if the member still waits for that token.
     Token,
-    /// To count the members for a waiter. The refusal does not matter if the waiter has got the lock meanwhile.
+    /// To count the members of the lock channel for a waiter. If the waiter has got the lock meanwhile, it no longer needs the
+    /// count, so the server's refusal does not matter.
     Count,
-    /// Anything else that the membership needs.
+    /// Any other command that a member needs in order to wait for the lock or to hold it.
     Membership,
 }
 
 /// What the user loses by a refusal after which the library goes on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Warning {
-    /// The connection keeps the login that it has.
+    /// The server has refused a new login on an open connection, which so stays logged in with its old credentials.
     OldLogin,
     /// Without this command, silent members cannot be reaped.
     NoReaping(&'static str),
@@ -305,8 +310,8 @@ impl Expect {
                 Answer::Joined { members, writers, line: counts::estimate(line) }
             }
             Self::Members(Members::Now) => Answer::Counted(members()?),
-            // A server can report an impossible count. The next two cases then use the number of receivers of the `PUBLISH`
-            // before the count, although that includes pattern subscribers.
+            // A server can report an impossibly high number of subscribers. The next two cases then fall back on the number of
+            // receivers of the preceding `PUBLISH`, although that also counts pattern subscribers, which are not members.
             Self::Members(Members::BesidePing(number)) => {
                 let receivers = *cx.receivers;
                 let members = counts::exact(members()?).unwrap_or(receivers);
@@ -351,7 +356,7 @@ impl Expect {
                 Answer::Ticket(number.map(Ticket))
             }
             Self::Called => Answer::Called(match reason {
-                // The server refuses for now. A timer calls again.
+                // The refusal is temporary, so go on with guessed counts. The waiter's timer will repeat the call.
                 Some(Busy | Loading | TryAgain) => Some(counts::UNKNOWN_FRONT),
                 _ => front(value),
             }),
@@ -407,8 +412,9 @@ impl Expect {
                 None if integer(value).ok_or(Nonsense)? > 0 => Ok(KeyCheck::Taken),
                 None => Ok(KeyCheck::Clear),
                 Some(refusal) => match refusal.reason {
-                    // Only a URL for one node of a cluster splits the key check. Such a node's channels work while the cluster is
-                    // down, so only the key check fails, and the connection stays.
+                    // The key check was sent as one command per key, which happens only if the URL names one node of a cluster.
+                    // That node's pub/sub goes on working while the cluster is down. So fail only the key check, and keep the
+                    // connection.
                     ClusterDown | SlotUnserved if part != KeyCheckPart::Whole => {
                         Err(refusal.error("").into())
                     }
@@ -447,8 +453,8 @@ impl Expect {
             }
             // Nothing depends on these replies.
             Self::BestEffort | Self::PongElsewhere | Self::NoteRemoved => Answer::Nothing,
-            // These replies mean nothing without what the connection remembers, so files of `server` read them: `role.rs`,
-            // `resp_stream.rs`, `naming.rs`, `echo.rs` and `claims.rs`.
+            // These replies can be judged only with the connection's state, which this function does not have. `role.rs`,
+            // `resp_stream.rs`, `naming.rs`, `echo.rs` and `claims.rs` in the folder `server` read them.
             Self::Role(_)
             | Self::ClusterInfo
             | Self::NodeId
@@ -494,7 +500,8 @@ impl Expect {
             || matches!(self, ExactMembers(_) | ExactWriters(_) | Called | Noted | Offers)
     }
 
-    /// Whether a waiter may reap the connection unless the server executes the command.
+    /// Whether the command is a sign of life that this connection owes: a pong, or the removal of the note that calls it silent.
+    /// Unless the server executes the command, a waiter may reap the connection.
     pub(crate) fn is_owed(self) -> bool {
         matches!(self, Self::Pong | Self::NoteRemoved)
     }
@@ -560,13 +567,16 @@ fn front(value: &Value) -> Option<Front> {
     Some(counts::estimate_front([length, seated, members], called))
 }
 
-/// An upper limit for the number of writers plus one, for the reader that has asked for the counts.
+/// How many members a reader has to reckon with, at most: the writers, and the reader itself. The other readers are subtracted
+/// from `members` only if both counts are plausible, and the server takes them at the same moment. Otherwise the result could be
+/// too low, and the reader could overlook a writer.
 fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
     let writers = counts::without_other_readers(members, readers);
     writers.filter(|_| product.counts_atomically()).unwrap_or(members)
 }
 
-/// The answer to a reader's count of the lock channel and of the readers.
+/// Turns two subscriber counts, of all members and of the readers, into an upper limit for the number of writers. The result also
+/// includes the reader that has asked for the counts.
 pub(crate) fn counted_writers(members: u64, readers: u64, product: Product) -> Answer {
     Answer::CountedWriters(writers_at_most(members, readers, product))
 }

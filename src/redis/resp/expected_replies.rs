@@ -11,16 +11,16 @@ const ANY: u8 = 0;
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedReplies {
     pub(crate) text: Vec<u8>,
-    /// How many commands have a usual reply.
+    /// For how many commands `text` has the reply that they get if the lock is free.
     commands: usize,
-    /// What the replies mean together.
+    /// What the client may conclude if all replies are the expected ones, for example that the member is alone.
     outcome: Option<ExpectedOutcome>,
 }
 
 /// What it means if a series of commands gets exactly the expected replies.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ExpectedOutcome {
-    /// The member is alone. `writers` is 0 for a reader.
+    /// The member that has joined is the only one on the lock channel. `writers` is 1 if it is a writer, and 0 if it is a reader.
     Alone { writers: u64 },
     /// The member is alone, and no entry excludes it.
     Free { writers: u64 },
@@ -56,7 +56,9 @@ impl ExpectedReplies {
         self.text.extend_from_slice(b":0\r\n");
     }
 
-    /// Expects a key check that finds no entry.
+    /// Expects the reply 0 to a key check, which means that no entry keeps the lock. After a join that is expected to find the
+    /// member alone, the replies together mean that the lock is free. After anything else they get no meaning here, and go to the
+    /// parser.
     pub(super) fn unreserved(&mut self) {
         self.unheard();
         self.outcome = match self.outcome {

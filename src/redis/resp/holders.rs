@@ -23,9 +23,9 @@ pub struct Holders {
 impl Commands {
     /// Sends the questions for the [`Holders`] of the semaphore with this gate and these slots.
     pub(crate) fn ask_holders(&mut self, gate: &Names, slots: &[Names]) {
-        // Read two records of the pause. One belongs to the lock that all holders share, but each number of permits has its own
-        // such lock, and the waiter that has recorded the pause may use another number. The other belongs to the first slot,
-        // which is the same for any number of permits.
+        // The server records a new master's pause separately for each lock, so read it for two parts of the semaphore. One is the
+        // size lock. But a waiter with another number of permits records the pause at another size lock. So also read it for the
+        // first slot, which is the same for any number of permits.
         for paused in [gate.size(), slots.first()] {
             self.ask_pause(paused.unwrap_or(gate));
         }

@@ -20,8 +20,8 @@ impl Commands {
             }
             Mode::Exclusive => self.push(Expect::KeysChecked(KeyCheckPart::Whole), &words),
         }
-        // This expects one reply. A check that is split into two commands so lacks an expected reply, and its replies go to the
-        // parser.
+        // Predict the usual reply, "no entry", so that it need not be parsed. This predicts only one reply. If the check was
+        // split into two commands above, the prediction is incomplete and is not used: the parser reads the replies.
         self.expected.unreserved();
     }
 }

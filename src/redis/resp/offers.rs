@@ -26,11 +26,12 @@ pub enum OfferStep {
     Draw,
     /// Begins to wait with this ticket, or asks for another offer.
     Enter { ticket: u64, takes_offers: bool },
-    /// Makes the server offer the free slots, and asks for the place of this ticket. A client without a ticket passes 0.
+    /// Makes the server offer the free slots to the first waiters, and asks how many waiters come before this ticket. A client
+    /// without a ticket passes 0.
     Serve(u64),
     /// Makes the server offer this slot, which the client has just released.
     Pass(u32),
-    /// Keeps the place of this ticket, but takes no more offers.
+    /// Stops the offers to the waiter with this ticket. The waiter keeps its place in the queue.
     Refrain(u64),
     /// Shows whether this waiter is blocked: it waits for holders although slots are free, and later waiters cannot use them
     /// either.
@@ -79,7 +80,8 @@ impl Commands {
         let entries: Vec<_> = slots.clone().map(|slot| Role::Slot(slot).key_under(gate)).collect();
         let mut keys = vec![Word::from(lobby.ticket_key())];
         keys.extend(entries.iter().map(|key| Word::from(key.as_str())));
-        // Cut off 8 digits for the size and 16 for the ticket. The script appends those of each waiter.
+        // The name of a waiter's channel for offers ends in 8 digits for its number of permits and 16 for its ticket. Give the
+        // script the name without these 24 digits. It appends those of each waiter.
         let channel = offer_channel(lobby, 0, 0).to_string();
         let stem = &channel[..channel.len() - 24];
         let arguments = words![stem, word, ticket, u64::from(permits), u64::from(slots.start)];

@@ -1,4 +1,5 @@
-//! Asks for how long a lock still pauses at a new master. `docs/internals/protocol.md`, section 3, has the keys.
+//! Asks the server how much is left of a lock's pause: the time for which a new master delays grants.
+//! `docs/internals/protocol.md`, section 3, describes the keys that are read.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use crate::redis::reservations::PAUSE_FIELD;
 /// Both times are zero without that record, or if the user may not read it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PauseLeft {
-    /// The time left according to the reservation times of the members that have claimed the lock.
+    /// What is left of the ordinary pause, whose length comes from the reservation times of the members that have tried to
+    /// reserve the lock at this master.
     pub(crate) own: Duration,
     /// The rest of a longer pause that a member has stored, because it knows of a holder with longer times. This pause keeps all
     /// members out.
@@ -59,8 +61,8 @@ impl Commands {
         self.question(&["HGETALL", &names.reservation_key(Mode::Exclusive).to_string()]);
     }
 
-    /// Removes the stored pause. The caller gets the reply. The lock's record of the pause stays: without it, the members would
-    /// store the pause again.
+    /// Removes the longer pause that a member has stored on the server. The caller gets the reply. The separate key with the end
+    /// of the master's own pause stays: without it, the members would store the longer pause again.
     pub(crate) fn end_stored_pause(&mut self, names: &Names) {
         self.remove_field(Expect::Question, names, Mode::Exclusive, PAUSE_FIELD, None);
     }

@@ -38,8 +38,9 @@ pub(crate) enum Reason {
     ForbiddenInScript(Lacks),
     UnknownCommand,
     UnknownSubcommand,
-    /// The error calls the command unknown, but its code is not `ERR`, so a proxy may have made it up for a passing fault. That is
-    /// enough to try another command, but not to go without a key check.
+    /// The error says that the command is unknown, but does not begin with `ERR`, so it may be a proxy's report of a temporary
+    /// fault. The client may try another command instead. But it must not conclude that the server has no key checks, and take
+    /// locks without them.
     PerhapsUnknown,
     /// The server knows `ACL DRYRUN`, but not the command that it is asked to try.
     CommandNotFound,

@@ -93,9 +93,10 @@ impl Commands {
         self.remove_field(expect, names, entry.mode, &entry.id.hex()[..], term);
     }
 
-    /// Ends the lock's pause at the master that `term` identifies. The pause waits for earlier holders, and the only one has
-    /// returned and is releasing the lock. A key records that. It lives for `span`, the length of the pause, and then until the
-    /// sentinels' answers from within the pause have expired.
+    /// Ends the lock's pause early, at the master that `term` identifies. A pause gives earlier holders time to return. It is no
+    /// longer needed once the only earlier holder, a writer, has returned and releases the lock.
+    ///
+    /// A key records that. It lives for `span`, the length of the pause, plus the time for which the sentinels' votes stay valid.
     pub(crate) fn end_pause(&mut self, names: &Names, term: &str, span: Duration) {
         let (key, record) = (names.pause_key(), format!("{term} returned"));
         self.push(

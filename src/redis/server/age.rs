@@ -52,7 +52,8 @@ impl BlockingConnection<'_> {
         let was_promoted = field(&replication, "second_repl_offset") != Some("-1");
         let now = Instant::now();
         term.set_quorum(quorum);
-        // `conclude` is called only to record the term and its age. There was no claim, so there is no verdict.
+        // `conclude` normally judges the replies to a claim. No claim was sent here, so its result is ignored: the call only
+        // records the term and its age, which `assume` reads next.
         let _ = term.conclude(Some(Replication { id, was_promoted }), now);
         let assumed = term.assume(now);
         let age = |clock: &String| {

@@ -32,7 +32,8 @@ pub(crate) enum Lane {
     /// The commands of the connection itself, and all commands of a connection that is not shared.
     Connection,
     Lock(ByChannel),
-    /// One command that counts the members for many waiters. The number gives each such command its own lane.
+    /// One command that counts the members for many waiters. Each such command has a different number, so that it need not stay
+    /// in order with any other.
     Counts(u64),
     /// One request of a semaphore, such as a count of its slots, or all requests about one ticket of its queue. These never
     /// overtake a join or a leave, because their answers have to include its effect.

@@ -38,16 +38,21 @@ pub(crate) struct Claims {
     has_asked_policy: bool,
     /// `None` unless the URL has `fixed_server=yes`.
     fixed_server: Option<Arc<FixedServer>>,
-    /// How the URL leads to the server: see [`Server::way`].
+    /// How the URL leads to the server: "sentinel", or the server's address. It becomes part of the name of the key that says
+    /// since when the server is the master. `None` if all clients use the same key ([`Server::way`]).
     way: Option<Box<str>>,
     node_timeout: Arc<NodeTimeout>,
     asked_setting: Option<Instant>,
     needs_run_id: Arc<AtomicBool>,
-    /// The reply to [`ClaimPart::RunId`], kept until the last reply of that claim.
+    /// The id of the server's process, from the reply to [`ClaimPart::RunId`]. It identifies the term if the server has no
+    /// replication id. A claim has several replies, and this is kept until the last has come.
     run_id: Option<Box<str>>,
-    /// `None` unless [`Server::extends_reservations`].
+    /// What the client knows of sentinels that watch the server although the URL does not name them. Reservations are prolonged
+    /// once such sentinels are seen. `None` if that does not apply ([`Server::extends_reservations`]), for example because the
+    /// URL sets `reservation_time`.
     hidden_sentinels: Option<Arc<HiddenSentinels>>,
-    /// The reply to [`ClaimPart::Sentinels`], kept until the script of that claim has answered.
+    /// The number of sentinels that watch this server, from the reply to [`ClaimPart::Sentinels`]. It is kept until the script of
+    /// the same claim has answered.
     sentinels: Option<u64>,
     lacks_replicas_since: Option<Instant>,
 }

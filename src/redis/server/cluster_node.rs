@@ -92,8 +92,8 @@ impl NodeCheck {
         matches!(self, Self::Suspected { .. })
     }
 
-    /// What the login has to ask. With RESP2 it always asks for `CLUSTER INFO`, because the server may have no `HELLO` to show
-    /// that it is a node.
+    /// Which questions about a cluster the login has to send. Usually the reply to `HELLO` shows whether the server is a cluster
+    /// node. A RESP2 server may lack `HELLO`, so it is asked for `CLUSTER INFO` even if no node was found before.
     pub(super) fn questions(&self, is_resp2: bool) -> NodeQuestions {
         match self {
             Self::Unsuspected(_) if is_resp2 => NodeQuestions::Masters,
@@ -145,7 +145,9 @@ impl NodeCheck {
         }
     }
 
-    /// Handles the reply to `Commands::touch_key`. Fails if it shows, or leaves open, that the cluster has other masters.
+    /// Handles the reply to `Commands::touch_key`, a harmless write that a cluster node refuses if another node has the key. For
+    /// a server that may be a cluster node although the URL names a single server, this fails if the refusal shows other masters,
+    /// or cannot rule them out.
     pub(super) fn read_touch(&self, reply: &Value, only_observes: bool) -> Result<()> {
         let (Self::Suspected { url, id, is_alone }, Some(refusal)) = (self, Refusal::of(reply))
         else {

@@ -25,7 +25,7 @@ pub(crate) struct Count {
 pub(crate) struct Counting {
     due: VecDeque<Count>,
     sent: VecDeque<Vec<Count>>,
-    /// The earliest time for the next command.
+    /// The earliest time at which the connection may send its next command that counts members for its waiters.
     next: Instant,
     commands: u64,
 }
@@ -44,7 +44,8 @@ impl Counting {
         (!self.due.is_empty()).then_some(self.next)
     }
 
-    /// Returns one command for the waiters that have asked, if its time has come.
+    /// Returns one command that counts the members of each lock for which a waiter has asked. `None` if none has asked, or if the
+    /// previous such command was too recent.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<(Lane, Commands)> {
         let mut commands =
             Commands::of(&self.due.front().filter(|_| self.next <= now)?.owner.names);

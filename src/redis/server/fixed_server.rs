@@ -68,6 +68,7 @@ fn a_loaded_file_is_no_promotion() {
     let loaded = "second_repl_offset:1\r\ntotal_net_repl_input_bytes:0\r\ncmdstat_info:calls=1\r\n";
     assert!(!was_replica(loaded) && !was_replica("role:master\r\n"));
     assert!(was_replica(&format!("{loaded}cmdstat_replicaof:calls=1\r\n")));
-    // Redis 6 has no `total_net_repl_input_bytes`, so a second replication id has to count as a promotion.
+    // `second_repl_offset` is set after a promotion, and since Redis 7 also after loading a file. Redis 6 lacks
+    // `total_net_repl_input_bytes`, which would tell the two apart, so it has to count as a former replica.
     assert!(was_replica("second_repl_offset:1\r\ncmdstat_info:calls=1\r\n"));
 }

@@ -11,7 +11,8 @@ use crate::redis::transport::Transport;
 /// A connection with more unwritten bytes than this is closed: the server has stopped reading.
 const MAX_BACKLOG: usize = 8 * 1024 * 1024;
 
-/// How many bytes the first read asks for. Almost all replies to one acquire fit. The parser reads more at once.
+/// The buffer size for the first read from the socket. The replies to one acquire almost always fit. If more has arrived, the
+/// parser reads the rest in larger pieces.
 const FIRST_READ: usize = 1024;
 
 /// A transport with its parser and its write buffer.

@@ -16,7 +16,8 @@ pub(crate) struct KeyCheckSupport {
     blind_until: Option<Instant>,
     /// Whether each key needs its own command. At a URL for one node of a cluster, the keys of a lock are in different slots.
     is_split: bool,
-    /// The answer to the first command of a split check, kept until the second is answered.
+    /// If each of the two keys is checked by its own command: the answer about the first key. It is kept until the second answer
+    /// comes, so that both can be reported as one.
     first: Option<Result<KeyCheck, Box<Error>>>,
 }
 

@@ -28,7 +28,7 @@ enum LeaveProgress {
 pub(super) enum LeaveReply {
     /// The reply is no refusal, or a refusal that repeating the leave would not mend.
     Other,
-    /// The leave is refused, and the reply to its `PING` is still to come.
+    /// The server has refused the `UNSUBSCRIBE`. In a cluster a `PING` follows that command, and its reply is still to come.
     Incomplete,
     Refused {
         channels: Vec<String>,
@@ -55,14 +55,15 @@ impl Leaves {
         }
     }
 
-    /// Notes that the node has none of the oldest leave's subscriptions any more.
+    /// Notes that the oldest unanswered `SUNSUBSCRIBE` has reached its goal: the cluster node no longer has any of the
+    /// subscriptions that it names.
     pub(super) fn note_left(&mut self) {
         if let LeaveProgress::Unanswered = self.oldest {
             self.oldest = LeaveProgress::Left;
         }
     }
 
-    /// Whether the oldest leave names this channel.
+    /// Whether the oldest `UNSUBSCRIBE` that still awaits its reply names this channel.
     pub(super) fn has(&self, channel: &[u8]) -> bool {
         let mut word = Vec::with_capacity(channel.len() + 16);
         writer::bulk(&mut word, channel);

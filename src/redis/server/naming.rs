@@ -12,10 +12,11 @@ pub(super) enum Naming {
     Unnamed,
     /// The connection has had a name, and may still have it.
     Named,
-    /// The connection has had a name, and the server has since denied a command, perhaps the one that removes the name.
+    /// The connection may still have the name of a member that has left: the server has forbidden a later command, which may have
+    /// been the one that removes the name.
     Kept,
-    /// The server has refused the name with these words. The key check after the join shows whether the user may do more than
-    /// observe.
+    /// The server has refused `CLIENT SETNAME` with this error text. If it also forbids the key check after the join, the user
+    /// has only an observer's rights, and the acquire fails. Otherwise the library only warns.
     Refused(String),
 }
 

@@ -42,7 +42,7 @@ struct Batch {
     label: Label,
     sent: Time,
     left: usize,
-    /// How many bytes the batch takes of the window of the [`SendQueue`].
+    /// How many bytes the batch counts against the [`SendQueue`]'s limit on commands that are sent but not yet answered.
     window: usize,
     /// The length of the batch's replies in `expected_bytes`, and what they mean. `None` if the parser has to read the replies.
     expected: Option<(usize, ExpectedOutcome)>,
@@ -61,7 +61,7 @@ struct PendingLogin {
 pub(crate) struct RespStream<T> {
     /// With RESP3, the whole connection. With RESP2, the part for channels.
     main: Framed<T>,
-    /// With RESP2, the part for all other commands.
+    /// With RESP2, a second socket for the commands that a socket with subscriptions may not send. `None` with RESP3.
     second: Option<Box<CommandSocket<T>>>,
     /// `None` after the login.
     pending: Option<PendingLogin>,
@@ -252,12 +252,14 @@ impl<T: Transport> RespStream<T> {
         self.second.is_some()
     }
 
-    /// Whether the next join has to be followed by [`Commands::test_echo`].
+    /// Whether the next join has to be followed by [`Commands::test_echo`]. That tests whether the server garbles the messages
+    /// that a connection publishes to itself, as Valkey 9 can with RESP3.
     pub(crate) fn needs_echo_test(&self) -> bool {
         !self.is_resp2() && self.echo.is_due()
     }
 
-    /// Whether the server may still turn out to garble the health checks of a holder.
+    /// Whether grants have to wait for the result of a test. Some Valkey servers garble the messages that a connection publishes
+    /// to itself, which would break a holder's health checks.
     pub(crate) fn delays_grants(&self) -> bool {
         self.echo.delays_grants()
     }
@@ -300,8 +302,8 @@ impl<T: Transport> RespStream<T> {
         }
         let (queued, next_pong) = (self.timeline.time(now), self.confirmation.next_pong());
         let label = Label { owner: owner.cloned(), priority, queued, next_pong };
-        // Count each pong as owed before it waits in the queue. Otherwise a command that overtakes it could extend the deadline,
-        // although a waiter may reap the connection for the missing pong.
+        // Record each pong as outstanding before it enters the send queue. The reply to a command that overtakes the pong must
+        // not extend the holder's deadline, because a waiter may still reap the connection for the missing pong.
         while let Some(reap_after) = commands.owed.pop() {
             self.confirmation.pong_sent(reap_after);
         }
@@ -337,7 +339,7 @@ impl<T: Transport> RespStream<T> {
             && self.second.as_ref().is_none_or(|second| !second.has_unsent_in(&Lane::of(names)))
     }
 
-    /// Sends as much of the queue as the window has room for.
+    /// Sends commands from the send queue until it is empty, or the limit for bytes in flight (the "window") is reached.
     pub(crate) fn fill_window(&mut self, now: Instant) {
         while let Some(lane) = self.send_queue.next_turn() {
             self.expedite(&lane, now);
@@ -365,7 +367,8 @@ impl<T: Transport> RespStream<T> {
         self.send_queue.withdraw(lane, is_meant) || window > 0
     }
 
-    /// Counts a batch against the window and sends it. With RESP2 the batch goes into a wave first.
+    /// Sends a batch of commands, and counts its bytes towards the limit for bytes in flight. With RESP2 the connection has two
+    /// sockets that take turns, so the batch first waits for the turn of its socket.
     fn admit(&mut self, lane: &Lane, label: Label, commands: &mut Commands, now: Instant) {
         self.scripts.prepare(commands);
         let Some(second) = &mut self.second else {
@@ -389,7 +392,8 @@ impl<T: Transport> RespStream<T> {
         second.add(lane, label, commands);
     }
 
-    /// With RESP2, sends the steps whose turn it is.
+    /// With RESP2, sends the queued commands that may go now. The connection's two sockets take turns: one sends only when all
+    /// commands on the other are answered. Otherwise the server could run a lock's commands out of order.
     fn send_wave(&mut self, now: Instant) {
         while let Some(second) = &mut self.second
             && let Some(Unsent { label, commands }) = second.next_step(self.expected.is_empty())
@@ -434,8 +438,9 @@ impl<T: Transport> RespStream<T> {
         framed.out.extend_from_slice(&commands.bytes);
     }
 
-    /// Appends the replies that are known in advance to `expected_bytes`. Returns their length and meaning, if all commands have
-    /// one.
+    /// If the usual reply to each of these commands is known in advance, appends those replies to `expected_bytes`. The real
+    /// replies can then be compared with them, and need no parsing if they match. Returns their length in bytes, and what a match
+    /// means. `None` if a reply is not known, and always with RESP2.
     fn expect_replies(&mut self, commands: &Commands) -> Option<(usize, ExpectedOutcome)> {
         if self.is_resp2() {
             return None;
@@ -643,7 +648,8 @@ impl<T: Transport> RespStream<T> {
     ) -> Result<Frame, ConnectionError> {
         let owes = self.second.as_ref().map(|second| second.side());
         match value {
-            // A server that refuses a connection says so before it has received a command.
+            // During the login, accept an error on either socket, even if no reply is due there. A server that refuses a
+            // connection sends its error without waiting for a command.
             Value::ServerError(_) if self.pending.is_some() => self.reply(value, now),
             _ if owes != Some(side) => Err(ConnectionError::Garbage(self.pending.is_some())),
             _ => self.reply(value, now),
@@ -668,8 +674,9 @@ impl<T: Transport> RespStream<T> {
         if expect.is_owed()
             && let Some(Batch { label, .. }) = self.asked.front_mut()
         {
-            // The ping stays unanswered if the server has refused to remove a note, or has refused a pong with `BUSY`. Other
-            // refusals of a pong need no record here, because they end the membership.
+            // Record whether this connection has failed to show that it is alive, so that a waiter may reap it. That is so if the
+            // server has refused to remove the note about its silence, or has refused its pong with `BUSY`. Other refusals of a
+            // pong need no record here, because they end the membership.
             let is_dropped = refusal
                 .is_some_and(|refusal| expect != Expect::Pong || refusal.reason == Reason::Busy);
             self.confirmation.pong_ended(label.next_pong, is_dropped, self.timeline.time(now));
@@ -724,7 +731,8 @@ impl<T: Transport> RespStream<T> {
         if let Expect::Claimed { id, .. } = expect {
             return Some(self.reservations.script_not_run(id));
         }
-        // The owner must get only the reply to the repeated script, and not this refusal. So take the owner out of `answered_to`.
+        // Queue the script again, with its text instead of its hash. Clearing `answered_to` hides this refusal from the script's
+        // sender, which must get only the reply to the repeated script.
         if let (Some(mut copy), Some(owner)) = (sent.copy, self.answered_to.take()) {
             copy.send_text(0);
             self.queue_as(Priority::Urgent, &mut copy, now, &owner);
@@ -915,8 +923,9 @@ impl<T: Transport> RespStream<T> {
     /// Notes that a message which the connection published to itself has come back. `sent` is when it was queued. The message can
     /// come before the reply to its `PUBLISH`.
     pub(crate) fn note_returned(&mut self, sent: Instant, now: Instant) {
-        // Go by the time at which the oldest unanswered batch was queued, and not by `sent`. If the machine was suspended
-        // meanwhile, `sent` converts to too late a time, which would wrongly extend the holder's deadline.
+        // Confirm the connection as of the uptime at which the oldest unanswered commands were queued. `sent` is an `Instant`,
+        // which stands still while the computer sleeps. After a sleep it would convert to too late an uptime, and wrongly extend
+        // the holder's deadline.
         let queued = self.asked.front().map(|batch| batch.label.queued);
         if let Some(queued) = queued.filter(|queued| *queued <= self.timeline.time(sent)) {
             self.confirmation.answered(queued, self.timeline.time(now));

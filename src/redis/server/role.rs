@@ -208,7 +208,8 @@ impl RoleWatch {
             // password.
             Some(_) if question == RoleQuestion::Hello3 && self.question.is_none() => return,
             Some(refusal) if refusal.reason.is_final() => refusal.to_string(),
-            // Other errors, such as `BUSY`, need no warning: the server refuses the commands after the question too.
+            // Other errors, such as `BUSY`, need no warning. The server then also refuses the commands that follow the question
+            // about its role, so no lock is taken at a replica unnoticed.
             Some(_) => return,
             None => "a reply without a role".to_owned(),
         };

@@ -15,7 +15,8 @@ pub(super) struct ScriptCache {
 
 /// An `EVALSHA` whose reply has not come yet.
 pub(super) struct SentHash {
-    /// The position in the batch, counted from its end: this command's reply is next when so many replies are outstanding.
+    /// The position of the `EVALSHA` in its batch of commands, counted from the end. When this many of the batch's replies are
+    /// still missing, the next one is the reply to the `EVALSHA`.
     pub(super) left: usize,
     script: &'static Script,
     /// A copy of the command, to repeat it with the script's text. `None` for a claim: its hold sends the whole claim again,

@@ -11,21 +11,23 @@ use super::batch::{Label, Lane, Priority, Unsent};
 
 /// How many bytes are in flight before further commands wait: about 250 joins.
 pub(super) const WINDOW: usize = 128 * 1024;
-/// One turn in this many goes to the lane that has waited longest. Otherwise urgent commands could hold the others back for ever.
+/// The queue usually sends the most urgent lane (a group of commands that keep their order) next. Once in this many times it
+/// sends the lane that has waited longest instead. Otherwise urgent commands could hold the others back for ever.
 const OLDEST_EVERY: u64 = 4;
 
-/// A lane's place in the queue: the highest priority among its commands, and then the order of arrival. So no lane overtakes an
-/// earlier one with the same or a higher priority.
+/// The place in the send queue of a *lane*: a group of commands that must keep their order, such as those of one lock. Lanes are
+/// sorted by the highest priority among their commands, and then by arrival. So no lane overtakes an earlier one with the same or
+/// a higher priority.
 type Place = (Priority, u64);
 
-/// The commands that wait for room in the window.
+/// The commands that are not sent yet, because too many bytes (`WINDOW`) of earlier ones still have no reply.
 #[derive(Default)]
 pub(super) struct SendQueue {
     lanes: HashMap<Lane, (Place, Vec<Unsent>)>,
     order: BTreeMap<Place, Lane>,
     arrivals: u64,
     turns: u64,
-    /// How many bytes of the window are taken by commands that have no reply yet.
+    /// How many bytes of commands were sent and have no reply yet. Further commands wait while this is at its limit.
     in_flight: usize,
 }
 

@@ -52,8 +52,8 @@ impl Access {
         loop {
             let before = self.learned();
             match attempt() {
-                // These errors have used up the caller's time, so do not retry. If `learned` has risen meanwhile, that was the
-                // work of another connection.
+                // These errors have used up the caller's time, so do not retry. Even if the client has learned something about
+                // the server meanwhile, another connection has found that out, and not this attempt.
                 Err(error) if matches!(error.status(), Status::Unclear | Status::Timeout) => {
                     return Err(error);
                 }
@@ -99,9 +99,10 @@ impl Server {
         &self.access.version
     }
 
-    /// How the URL leads to the server: through sentinels, or by this address. Each way has its own key that says since when the
-    /// server is the master (`clock_key` explains why). `None` for a cluster node or a memory server, where all clients use one
-    /// key.
+    /// How the URL leads to the server: "sentinel", or the server's address. This text goes into the name of the key that says
+    /// since when the server is the master. After a failover, one address can reach the new master later than another, so a
+    /// common key would end the pause too early for its clients. `None` for a cluster node or a memory server, where all clients
+    /// use one key.
     pub(crate) fn way(&self) -> Option<String> {
         match (&self.kind, &self.location) {
             (Kind::Node(..), _) | (_, Location::Local(_)) => None,
@@ -144,8 +145,9 @@ impl Server {
         !self.was_found() && !matches!(self.location, Location::Local(_))
     }
 
-    /// Whether reservations are prolonged once sentinels are seen that the URL does not name. A `reservation_time` in the URL
-    /// turns that off.
+    /// Whether reservations are made to last longer if the server turns out to be watched by sentinels that the URL does not
+    /// name. After a failover by such sentinels, the old master goes on as a master for a while, and reservations have to cover
+    /// that time. A `reservation_time` in the URL turns this off.
     pub(super) fn extends_reservations(&self) -> bool {
         self.may_hide_sentinels() && self.access.reservation_time.is_zero()
     }

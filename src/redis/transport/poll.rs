@@ -32,7 +32,8 @@ impl Sockets {
         self.first.clone()
     }
 
-    /// Pairs each socket with one of the two values, in order.
+    /// Returns the connection's sockets, each with its value from the array. Only RESP2 has a second socket. Without one, the
+    /// second value is dropped.
     pub(crate) fn with<T>(&self, [first, second]: [T; 2]) -> impl Iterator<Item = (&Socket, T)> {
         let second = self.second.as_deref().map(|socket| (&**socket, second));
         std::iter::once((&**self.first, first)).chain(second)

@@ -16,8 +16,9 @@ use super::tls::{Tls, TlsSession};
 use super::validity::Validity;
 use crate::base::options::KEEPALIVES;
 
-/// TCP keepalive probes begin after half of this time at the latest, unless the user has set a time. Firewalls and NAT devices
-/// forget a connection that is idle for longer, and health checks may be too rare to prevent that.
+/// Limits how long a connection is idle before TCP sends keepalive probes: at most half of this time, unless the user has set a
+/// keepalive time. Firewalls and NAT devices forget connections that are idle for too long, and health checks may be too rare to
+/// prevent that.
 const LONGEST_PROBED: Duration = Duration::from_secs(600);
 
 /// How to connect to a server.

@@ -11,7 +11,7 @@ pub(crate) const HORIZON: Duration = Duration::from_secs(30 * 24 * 3600);
 pub(crate) enum Validity {
     /// All certificates of the chain stay valid for at least [`HORIZON`].
     Good,
-    /// The certificate that expires first does so after this time.
+    /// The time left until the first certificate of the chain expires.
     Ends(Duration),
     /// The client does not check certificates.
     Unverified,

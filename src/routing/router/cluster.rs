@@ -118,9 +118,9 @@ impl ClusterRoutes {
         }
     }
 
-    /// Whether a redirect names a master that the map lacks, and no refresh has looked for it yet. The request then has to wait
-    /// for a new map. The map says which keys record how long that node has been a master (`SlotMap::anchors`). Without those
-    /// keys, each later client would take the master for new, and start the pause again.
+    /// Whether a request has to wait for a new slot map: a redirect names a master that the map lacks, and no refresh of the map
+    /// has looked for it yet. Only the map shows in which slots to record how long that node has been a master
+    /// (`SlotMap::anchors`). Without that record, each later client would take the master for new, and start the pause again.
     fn awaits_map(&self, redirect: &Redirect) -> bool {
         self.ended_refresh <= redirect.after_refresh
             && !self.map.masters().any(|master| *master == redirect.to)
@@ -142,8 +142,9 @@ impl ClusterRoutes {
         };
         match master {
             Some(master) => (!self.is_doubted(master)).then_some(true),
-            // The map does not lead to this address. The answer is still unknown if a slot was given, because the node may
-            // serve other slots. It is also unknown after a master has failed, because the node may have replaced that master.
+            // The slot map does not name this address as the master in question. That is a definite "no" only without a slot, and
+            // if no master has failed. With a slot, the node may still be the master of other slots. After a failure, it may have
+            // replaced the failed master.
             None => (slot.is_none() && self.doubted.is_empty()).then_some(false),
         }
     }

@@ -28,7 +28,7 @@ pub enum Output<C> {
     Route(C, Result<Vec<Address>>),
     /// Ask DNS, and call `Router::looked_up`.
     LookUp(Box<Lookup<C>>),
-    /// Start a worker, or call `Router::not_started`.
+    /// Start a thread that asks servers for the router. If it cannot be started, call `Router::not_started`.
     Start(Worker),
     /// The sentinels have named their master. Connections to any other server have to end.
     MasterNamed,
@@ -41,7 +41,8 @@ pub enum Output<C> {
 pub enum Worker {
     /// Asks the nodes that `Router::next_node` names for the slots.
     Slots,
-    /// Asks this node for its `cluster-node-timeout`, with this revision of the login.
+    /// Asks this node for its `cluster-node-timeout`. The number is the revision of the credentials, which changes with them. A
+    /// caller with newer credentials does not depend on a worker that may be refused for using the old ones.
     NodeTimeout(Location, u32),
     /// Asks the sentinels that `Router::next_sentinel` names for the master.
     Sentinel(Poller),

@@ -22,8 +22,9 @@ use crate::redis::transport::{Address, Found, Location};
 const FRESH: Duration = Duration::from_secs(2);
 /// The time until the next question after a failure. For this time, new callers also get the error of a failed search.
 const RETRY: Duration = Duration::from_millis(200);
-/// Replaces [`RETRY`] while no caller and no connection depends on the answer. This is below [`MAJORITY_WITHIN`], so that the
-/// next caller gets its votes in time.
+/// The time until a sentinel is asked again after a failure, instead of [`RETRY`], while no caller and no connection depends on
+/// the answer. It is shorter than [`MAJORITY_WITHIN`], the time that a new caller waits for the sentinels' votes, so that they
+/// still come in time.
 const IDLE_RETRY: Duration = Duration::from_millis(750);
 /// How long a request for a lock with `reconnect` waits until a majority of the sentinels names the master.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(1);
@@ -194,8 +195,9 @@ impl SentinelRoutes {
                 if self.believes(&report) && report.epoch >= self.epoch =>
             {
                 self.misses.clear();
-                // Follow this sentinel if the followed one has brought no news for a while. The poller of the followed one may
-                // hang in a DNS look-up, and would never report a failure.
+                // The client takes its master from one sentinel, the followed one. Switch to this sentinel if the followed one
+                // has brought no news for a while. The thread that asks it may hang in a DNS look-up, and would then never report
+                // a failure.
                 let is_overdue = self.searched.is_some_and(|at| at + FRESH <= now);
                 let is_followed = index == self.followed
                     || report.epoch > self.epoch
@@ -237,8 +239,8 @@ impl SentinelRoutes {
         outcome
     }
 
-    /// The time until the next question after a sentinel has given no usable answer. The time is longer while no caller waits
-    /// and no connection is left.
+    /// How long to wait before asking again after a sentinel has given no usable answer. The wait is longer if nothing depends on
+    /// the answer: the connections to the master have already been ended, and no caller waits for a new one.
     fn retry(&self, now: Instant) -> Duration {
         let has_ended_connections = self.is_cut_off || self.lapse().is_some_and(|at| at <= now);
         let has_caller = self.requested.is_some_and(|at| now < at + FRESH);
@@ -333,8 +335,8 @@ impl SentinelRoutes {
     pub(super) fn addresses_for(&self, judged: &JudgedReport) -> Option<Found<Address>> {
         let (master, report) = (self.master.as_ref()?, &judged.report);
         if !master.report.agrees_with(report) {
-            // The followed sentinel names this process by an IP address, and another sentinel by a host name. Assume that the
-            // name leads to that address, until DNS says otherwise.
+            // Two sentinels can name the same server process differently: the one from which the client takes its master by an IP
+            // address, and another by a host name. Assume that the name leads to that address, until DNS says otherwise.
             let is_alias = !judged.is_followed
                 && !master.report.master.needs_lookup()
                 && master.report.is_of_same_process(report);

@@ -7,7 +7,8 @@ use crate::redis::transport::{Address, Location};
 /// The number of slots.
 pub(in crate::routing) const SLOTS: u16 = 16_384;
 
-/// How many slots [`SlotMap::anchors`] chooses for a node.
+/// In how many of its hash slots a cluster node gets a key that says how long it has been a master. All locks on that node share
+/// these keys. [`SlotMap::anchors`] chooses the slots.
 const ANCHORS: usize = 4;
 
 /// Neighbouring slots with one master.

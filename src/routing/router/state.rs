@@ -305,7 +305,9 @@ impl<C> Router<C> {
         self.serve_waiting(false, now);
     }
 
-    /// The slots whose keys record how long the node at this address has been a master. Empty if the map lacks that node.
+    /// Returns a few hash slots of the cluster node at this address. All clients use keys in these same slots to record how long
+    /// the node has been a master. Otherwise the first lock in each other slot would start the pause again. Empty if the slot map
+    /// lacks that node.
     pub fn anchors(&mut self, address: &Address) -> Vec<u16> {
         self.cluster().map(|cluster| cluster.map.anchors(address)).unwrap_or_default()
     }

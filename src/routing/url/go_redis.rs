@@ -120,8 +120,8 @@ struct GoRedisParameters<'a> {
     others: Vec<String>,
     /// The parameter `protocol` with its name, such as `protocol=2`.
     protocol: Option<&'a str>,
-    /// A parameter that go-redis does not have for sentinels or clusters. That is no error yet, because the URL may be that of
-    /// one server.
+    /// A parameter that go-redis does not know in the URL of sentinels or a cluster. It is an error only if the URL turns out to
+    /// be of that kind, and not the URL of one server.
     unknown: Option<&'a str>,
 }
 

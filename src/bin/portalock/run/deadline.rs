@@ -41,7 +41,8 @@ pub struct Deadline<'a> {
     /// The deadline when it was last read from the lock. The real deadline is earlier only if the library has shortened the
     /// session timeout since then.
     seen: Instant,
-    /// The deadline that the shortest possible session timeout would give. `None` if the session timeout cannot be shortened.
+    /// The deadline in the worst case, in which the library has cut the session timeout to its minimum since the deadline was
+    /// last read. It is assumed if the hold ends unexpectedly early. `None` if the library cannot shorten the session timeout.
     earliest: Option<Instant>,
     /// When `--hold-at-most` ends the job, if a longer `--hold-at-least` keeps the lock beyond that. It caps the deadline.
     latest: Option<Instant>,

@@ -40,7 +40,8 @@ pub fn hear(left: Duration) {
     }
 }
 
-/// Shortens the pause to the time `left` that an observer has found. The library does not report that a pause has ended early.
+/// Shortens the remembered pause of a new master to `left`, the remaining time that an observer has read from the server. This is
+/// needed because the library does not report that a pause has ended early.
 pub fn shorten(left: Duration) {
     let mut heard = heard();
     if heard.at.is_some_and(|at| at.elapsed() < SEEN_AFTER) {

@@ -1,4 +1,5 @@
-//! Shows the progress of the wait for the lock: a status line on a terminal, and with `--verbose` a message for each period.
+//! Shows the progress of the wait for the lock: a status line on a terminal, and with `--verbose` one message for each period of
+//! `--hold-at-least` that keeps the lock taken.
 
 use std::io;
 use std::sync::Arc;
@@ -66,8 +67,8 @@ impl<'a> Live<'a> {
             next: begun + FIRST,
             is_shown: false,
         });
-        // A run that does not wait needs no probes for `--verbose`. If the lock is taken, `waiting::given_up` reports its
-        // period.
+        // With `--verbose`, the run asks about the lock while it waits, to report a period that keeps it out. A run that does not
+        // wait need not ask: if the lock is taken, `waiting::given_up` reports the period.
         let tells = is_verbose && arguments.limit() != Some(Duration::ZERO);
         let ask = || Prober::start(client.clone(), Wanted::of(arguments), has_line, inbox.outbox());
         let prober = (has_line || tells).then(ask).flatten();

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use crate::arguments::{MAX_SECONDS, Run};
 
-/// How long after the period the library's limit comes. The limit counts from the grant, but the period from a later answer of
-/// the server. Without this margin the limit would cut the period short.
+/// The `hold_at_most` that the library gets is longer than the period by at least this margin. That limit counts from the grant,
+/// but the period from a later reply of the server. Without the margin, the library would end the hold before the period is over.
 const AFTER_PERIOD: Duration = Duration::from_secs(1);
 
 /// The `hold_at_most` of the lock. Zero is no limit.
@@ -22,7 +22,8 @@ pub fn of_hold(arguments: &Run) -> Duration {
     limit.max(period + AFTER_PERIOD).min(Duration::from_secs_f64(MAX_SECONDS))
 }
 
-/// A limit that ends the job while the hold goes on.
+/// The run's own timer for `--hold-at-most`. It ends the job when the lock has to stay held beyond that limit, for the period of
+/// `--hold-at-least`.
 #[derive(Clone, Copy)]
 pub struct JobLimit {
     span: Duration,

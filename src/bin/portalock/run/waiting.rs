@@ -309,8 +309,9 @@ impl Waiting<'_> {
         self.was_reached |= asked.is_err();
     }
 
-    /// Decides by the ping whether to go on waiting. If the server has answered before, it may come back. If it never
-    /// has, the wait goes on only within a limit that the user has set.
+    /// Decides whether to go on waiting for the lock after the connection problem `error`. `answer` is the result of a test
+    /// `PING` to the server. If that has failed too, a server that was reached before may come back, so the wait goes on. If the
+    /// server was never reached, the wait goes on only if the user has set a time limit.
     fn handle_ping(&mut self, error: &Error, answer: Result<(), Error>) {
         let Err(trouble) = answer else {
             self.was_reached = true;

@@ -173,7 +173,7 @@ impl<'a> Watch<'a> {
     /// alive while the command runs. Without a terminal, portalock keeps running, and keeps the lock.
     fn stopped(&self) {
         let guard = self.job.guard;
-        // If a SIGKILL is scheduled, portalock must not stop, or it could not send it.
+        // If portalock has yet to send the job a SIGKILL, it must not suspend itself, or it could not send that signal.
         if !guard.shares_group || !matches!(self.kill, Kill::Never) {
             return;
         }

@@ -22,7 +22,8 @@ use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
 impl Membership {
-    /// Passes an input to the hold of `other`, or else of the membership's own request, and sends the resulting commands.
+    /// Passes an input to a request's `Hold` state machine, and sends the resulting commands. The request is `other`, which
+    /// shares this membership, or with `None` the membership's own.
     pub(in crate::connection::session) fn tell<T: Transport>(
         &mut self,
         mut other: Option<&mut Request>,
@@ -112,8 +113,8 @@ impl Membership {
         self.report_grant(Some(reader), cx);
     }
 
-    /// Ends the hold of a request that leaves while the membership stays: a further reader, or the request that was just
-    /// replaced.
+    /// Ends the hold of `request` while the connection stays on the lock channel for another request. `request` is a reader that
+    /// has shared this membership, or has just passed the membership on to the next request.
     pub(in crate::connection::session) fn let_go<T: Transport>(
         &mut self,
         request: &mut Request,
@@ -196,8 +197,8 @@ impl Membership {
         if self.needs_times() && !self.mutation().is(Mutant::OwnTimeOnly) {
             let (observer, entry) = (&self.request.observer, self.request.entry());
             observer.meet(entry.map_or(self.id(), |entry| entry.id), announced);
-            // `pause` is called only because it logs a warning if the other member's time is longer. Otherwise that warning would
-            // not appear until the next claim.
+            // The result is not needed. Computing the pause logs a warning if the other member's reservation lasts longer than
+            // ours, and without this call that warning would not appear until the next claim.
             entry.map(|entry| observer.pause(entry));
         }
     }
@@ -211,7 +212,8 @@ impl Membership {
         if self.mutation().is(Mutant::VisitorsCount) { announced_in(id) } else { reserved_in(id) }
     }
 
-    /// Notes the reservation time of the member that sent this message. See [`meet`](Self::meet).
+    /// Reads from the sender's id how long its reservation lasts, and passes that to [`meet`](Self::meet). A new master has to
+    /// pause for the longest such time.
     pub(in crate::connection::session) fn meet_sender(
         &self,
         input: &protocol::Input,
@@ -272,7 +274,8 @@ impl Membership {
         }
     }
 
-    /// Whether a message is the answer of another holder to [`ask_for_rivals`](Self::ask_for_rivals).
+    /// Whether a message shows a returning holder that another member has taken the lock in a conflicting mode. Such a message is
+    /// a pong to the ping of [`ask_for_rivals`](Self::ask_for_rivals).
     pub(in crate::connection::session) fn is_rival(&self, channel: &[u8], payload: &[u8]) -> bool {
         if self.usage != Usage::Returning || channel != self.response(0).to_string().as_bytes() {
             return false;

@@ -48,7 +48,8 @@ pub(crate) struct Membership {
     owner: Owner,
     /// The instant from which the contender's times are counted.
     epoch: Instant,
-    /// When the server answered the first join, or later made progress that depends on no other member.
+    /// When the attempt last made progress that needed only the server: its first join was answered, it left the line, or it took
+    /// a step of the grant. The time limit of an acquire's first attempt is extended from here.
     joined: Option<Instant>,
     /// The number of the connection's database. Set when the membership sends its first command.
     database: i64,
@@ -57,14 +58,15 @@ pub(crate) struct Membership {
     /// The server's ids of other members' connections. Unlike the roster, this keeps a member that misses a ping, so that a reap
     /// scan can list it by id.
     clients: BTreeMap<HolderId, u64>,
-    /// `None` until the membership is added to a session.
+    /// The client's list cache, in which this member looks for silent members. `None` until the membership is added to a session.
     list_cache: Option<Arc<dyn SharedListCache>>,
     fault: Option<Fault>,
     usage: Usage,
     /// Whether commands were sent without asking the server again if it is still the master. The grant then has to wait for a
     /// recent answer to that question, because the server may have become a replica.
     needs_role: bool,
-    /// Whether a join was sent for which the lock's requests have not yet got `RequestEvent::Joins`.
+    /// Whether a join was sent, and the lock's requests have yet to be told by `RequestEvent::Joins`. A semaphore needs that
+    /// event, because it has to count the subscribers again after each join.
     pub(super) has_untold_join: bool,
     /// Whether the membership is subscribed to the events channel.
     follows_events: bool,
@@ -98,7 +100,8 @@ pub(crate) struct Membership {
 /// What a member that stays on the lock channel after its request has ended still has to report.
 #[derive(Default)]
 struct Abandoned {
-    /// The events that say why the lock is not granted. They are kept for the next request.
+    /// The events that say why the lock is not granted, such as a silent member. The request that they were meant for has ended,
+    /// so they are kept for the next request for this lock on the connection.
     causes: Vec<RequestEvent>,
     /// When the member sent the removal of its entry. `None` once the server has confirmed that.
     unreserved_at: Option<Time>,
@@ -151,7 +154,8 @@ impl Membership {
     /// fault earlier, and one lost packet must not end the connection.
     pub(crate) fn silence_limit(&self) -> Duration {
         let limit = match self.timeouts {
-            // The system ends the connection with a reset, which frees the lock. That must not happen before the grace is over.
+            // When the operating system gives up on the socket, it resets the connection, which frees the lock. So allow twice
+            // the session timeout plus grace: the holder must have had its time to stop working by then.
             HoldTimeouts::Session { .. } => self.timeouts.reap_after() * 2,
             HoldTimeouts::Checks { .. } => {
                 self.timeouts.believed_for().unwrap_or(UNCHECKED_SILENCE)
@@ -255,7 +259,9 @@ impl Membership {
         self.contender.phase()
     }
 
-    /// When the server answered the first join, or later made progress that depends on no other member. `None` before that.
+    /// When the attempt last made progress that needed only the server: its first join was answered, it left the line, or it took
+    /// a step of the grant. Time spent waiting for a full list can move this forward. `None` while the attempt still waits for
+    /// the server's first answers.
     pub(super) fn joined(&self) -> Option<Instant> {
         // With `reconnect`, the acquire is told its place in the queue only after the reply to a claim. Until then, the attempt
         // counts as waiting for the server, and not for other members.
@@ -267,7 +273,8 @@ impl Membership {
         self.epoch.checked_add(at).map(|at| (at, timer))
     }
 
-    /// If a verification has just come back and proves the hold, returns when it was sent.
+    /// A holder verifies its lock by sending a message to itself. If that message has just come back, returns when it was sent.
+    /// `None` also if it proves nothing, because the deadline has passed or the connection may be reaped.
     pub(super) fn take_verified<T: Transport>(&mut self, cx: &mut Context<T>) -> Option<Instant> {
         let sent = self.verified.take()?;
         cx.stream.note_returned(sent, cx.now);
@@ -336,7 +343,8 @@ impl Membership {
         self.owner.names.token_channel(self.connection_id())
     }
 
-    /// The response channels of these pings, without the presence channel.
+    /// The channels on which the pongs to these pings arrive. One that is also the presence channel is left out: on an unshared
+    /// connection, that channel serves ping 0 too.
     fn responses(&self, numbers: impl IntoIterator<Item = u32>) -> impl Iterator<Item = Name<'_>> {
         let is_other = |number: &u32| self.contender.reply_to(*number) != self.connection_id();
         numbers.into_iter().filter(is_other).map(|number| self.response(number))
@@ -352,7 +360,8 @@ impl Membership {
         if self.usage == Usage::Reserving && cx.stream.is_ready_for(&self.owner.names) {
             self.tell(None, hold::Input::Starts, cx);
             self.carry_out(Trigger::Other, cx);
-            // The claim has been sent, and its entry keeps others waiting. So the join must not wait in the send queue.
+            // The claim for the reservation has been sent, and other clients have to wait once it succeeds. So send the join at
+            // once too, instead of leaving it in the send queue.
             return cx.stream.expedite(&Lane::of(&self.owner.names), cx.now);
         }
         if self.usage == Usage::Reserving && self.phase() == Phase::Joining {
@@ -473,8 +482,9 @@ impl Membership {
         cx: &mut Context<T>,
     ) -> Option<Input> {
         use resp::Answer;
-        // Once no other member keeps this one out, the grant may still need these replies. Count each as progress of the server,
-        // so that the time before it is not taken for a wait for other members.
+        // No other member keeps this one out any more, but the grant may still need a key check, a sign of life from the server,
+        // or a fencing token. `joined` is when the wait for other members began. Restart it at each such reply, so that time
+        // spent waiting for the server is not blamed on other members.
         if matches!(
             answer,
             Answer::KeysChecked(Ok(KeyCheck::Clear)) | Answer::Alive | Answer::Token(_)
@@ -677,9 +687,10 @@ impl Membership {
                         self.tell_within(&mut commands, input, cx);
                     }
                     let after = hold::Input::after(&output);
-                    // A member that leaves an entry behind sends no pong. The others then miss an answer, repeat their key
-                    // checks, and find the entry. After a refused leave the member has to answer, or the asker would reap the
-                    // connection. That is safe, because such an asker's key check comes after the entry was stored.
+                    // A member that leaves a reservation or period behind on the server sends no pong. The others then miss an
+                    // answer, repeat their key checks, and find that entry instead of overlooking it. But if the server has
+                    // refused the member's leave, it is still subscribed and has to answer, or the ping's sender would reap the
+                    // connection. That is safe, because such a sender's key check comes after the entry was stored.
                     let is_silent = matches!(output, Output::Pong { .. } | Output::Leave)
                         && !self.is_leave_refused
                         && self.request.hold.is_silent(cx.stream.timeline.time(cx.now));
@@ -698,9 +709,11 @@ impl Membership {
         cx.stream.keep(commands);
     }
 
-    /// Tells the next waiter in the line this member's id, so that it joins with a higher one. This happens before this member
-    /// leaves the line for a seat, because with RESP2 a round trip passes until this member calls that waiter itself. If another
-    /// member called it meanwhile, a waiter with a slower clock would pick a lower id, and get the lock first.
+    /// Sends this member's id to the next waiter in the line, which then joins with a higher id: on the lock channel, the lowest
+    /// id gets the lock first. Ids begin with the time, so a waiter with a slow clock would otherwise overtake this member.
+    ///
+    /// This member's own call to that waiter carries the id too. But with RESP2 that call comes a round trip later, and another
+    /// member could call the waiter meanwhile. So the id is sent before this member leaves the line for its seat.
     fn tell_successor(&self, commands: &mut Commands) {
         if let (Phase::Waiting, Some(own)) = (self.phase(), self.contender.ticket())
             && !self.contender.is_visiting()
@@ -866,8 +879,9 @@ impl Membership {
     }
 
     fn join(&mut self, seated: bool, commands: &mut Commands) {
-        // Follow the events from the start in two cases. On a shared connection, further requests may hold through this
-        // membership, so it has to know which other members still wait. And a writer with a seat is about to ping.
+        // The events channel reports members that leave. Subscribe to it with the join in two cases. On a shared connection,
+        // further requests may hold through this membership, so it has to know which other members still wait. And a writer with
+        // a seat is about to ping, and would subscribe then anyway.
         self.follows_events = seated || self.contender.shared_id().is_some();
         self.has_seat = seated;
         self.is_visitor = self.contender.is_visiting();
@@ -931,8 +945,9 @@ impl Membership {
         channels.extend(self.earlier_mode.map(|mode| self.owner.names.mode_channel(mode)));
         commands.leave(&channels);
         self.say_left(if is_silent { HolderId::NOBODY } else { self.id() }, commands);
-        // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off has left its seat too,
-        // and takes it again after its name is cleared.
+        // A writer that backs off is meant to keep its seat, which is a subscription. But RESP2 allows no `CLIENT SETNAME` on a
+        // connection with subscriptions. So the writer has just left all channels, clears its name, and then takes the seat
+        // again.
         self.clear_name(commands);
         if self.has_seat && self.contender.phase() == Phase::BackingOff {
             commands.subscribe(&[self.owner.names.seats()]);
@@ -1064,8 +1079,9 @@ impl Membership {
         self.abandoned.is_some()
     }
 
-    /// Tells the ended request that its entry is removed, once the server has answered a command that was sent with the removal
-    /// or after it. `sent` is when the answered command was sent.
+    /// For a request that has ended while its membership finishes a reap scan: tells it that its entry is gone from the server.
+    /// That is certain once the server has answered a command that was sent with the removal or after it. `sent` is when the
+    /// answered command was sent.
     fn confirm_abandoned(&mut self, sent: Time) {
         if let Some(abandoned) = &mut self.abandoned
             && abandoned.unreserved_at.take_if(|at| *at <= sent).is_some()
@@ -1074,7 +1090,9 @@ impl Membership {
         }
     }
 
-    /// If other members still do not answer, stores that news again, for the request that has just become the next one.
+    /// An *abandoned* member stays on the lock channel after its request has ended. If it still misses the answers of other
+    /// members, this stores that fact for the request that is next on the connection. Call it whenever another request becomes
+    /// the next one, or that request would not learn that it waits for silent members.
     pub(super) fn repeat_silence(&mut self) {
         if let Some(abandoned) = &mut self.abandoned
             && self.contender.suspects_silence()

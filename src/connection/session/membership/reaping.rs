@@ -182,7 +182,7 @@ impl Membership {
         self.reaping().counts.push_back(Presence::Listed(number, list));
     }
 
-    /// Handles the reply to a list by id.
+    /// Handles the reply to `CLIENT LIST ID`, by which a reap scan asks about specific connections.
     pub(super) fn listed<T: Transport>(
         &mut self,
         reply: Result<String, String>,
@@ -246,8 +246,9 @@ impl Membership {
         candidates
     }
 
-    /// Counts the presence channels of the listed connections that have one. This connection's channel is added last, so that the
-    /// command is never empty.
+    /// Asks the server which of the listed connections are members of this lock, by counting the subscribers of their presence
+    /// channels. Connections without such a channel are skipped. This connection's own channel is added last, so that the command
+    /// always names a channel.
     fn count_presence(&self, list: &[Listed], commands: &mut Commands) {
         let with_presence = list.iter().map(|one| one.suspect).filter(|one| one.has_presence());
         let ids = with_presence.filter_map(|one| one.id()).chain([self.connection_id()]);
@@ -262,7 +263,9 @@ impl Membership {
     }
 }
 
-/// Removes those from a list that [`Membership::count_presence`] has found absent.
+/// Removes the listed connections that are not members of this lock, because their presence channel has no subscriber. `followed`
+/// is the reply to [`Membership::count_presence`]: one flag for each connection that uses such a channel. Connections that use
+/// none are kept.
 pub(super) fn present(mut list: Vec<Listed>, followed: &[bool]) -> Vec<Listed> {
     let mut followed = followed.iter();
     list.retain(|one| !one.suspect.has_presence() || followed.next() == Some(&true));
@@ -272,12 +275,13 @@ pub(super) fn present(mut list: Vec<Listed>, followed: &[bool]) -> Vec<Listed> {
 /// How long to wait for the next full list after one that showed no new member. The wait grows, because no list can identify a
 /// subscriber whose connection lacks a member's name. Such a subscriber would otherwise cause full lists without end.
 const AFTER_MISS: Backoff = Backoff::from_millis(1_000, 16_000);
-/// If a full list has at most this many shared connections, all of them count as candidates, without a sweep (see `sweeps.rs`) to
-/// find those on the lock channel. That saves a second scan, for which a short attempt may have no time.
+/// A full list does not show which locks a shared connection has. If it has more shared connections than this, the waiter first
+/// counts their presence channels to find the members of its lock (a *sweep*). Otherwise it passes them all to the reap scan at
+/// once. Members that a sweep finds only later need a second scan, for which a short attempt may have no time.
 const FEW_SHARED: usize = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// When a full list confirms a scan's suspects, its age counts from its arrival, but at the latest from this long after it was
-/// requested.
+/// A reap scan must not act on a full list that is too old. The list's age counts from its arrival. But if it takes longer than
+/// this to arrive, the extra time counts as age too.
 const DELIVERY: Duration = Duration::from_secs(1);
 
 /// A waiter looks in the list cache for members whose ids it does not know.
@@ -364,7 +368,7 @@ impl Membership {
         own <= now || self.with_list_cache(|list_cache| list_cache.plan_fetch(own) <= now)
     }
 
-    /// Begins the search anew, because a scan has begun or ended.
+    /// Forgets how far this waiter has searched the list cache for silent members. Called when a reap scan begins or ends.
     pub(super) fn reset_search(&mut self) {
         self.reaping().search = Search::default();
         if self.contender.is_resolved() || self.phase() == Phase::Held {
@@ -372,7 +376,8 @@ impl Membership {
         }
     }
 
-    /// Whether a sweep is under way, or still held back by the rate limit.
+    /// Whether the waiter still waits for a sweep, which asks for each shared connection in the list cache whether it is a member
+    /// of this lock. Either the reply is still to come, or the client's rate limit holds the sweep back.
     fn awaits_sweep(&mut self, now: Instant) -> bool {
         let refused_at = self.reaping().search.refused_sweep;
         refused_at.is_some_and(|at| {
@@ -390,7 +395,8 @@ impl Membership {
                     || finds.contains(&one.suspect)
                     || search.found.contains(one)
             });
-            // Only a part of the full list is counted. Mark the list as unread, so that the rest is swept later.
+            // The rate limit has refused to count the presence channels of all shared connections, so only those that were found
+            // before are counted. Mark the full list as unread (number 0), so that the others are counted later.
             (search.refused_sweep, search.cached_list) = (Some(revision), 0);
         }
         self.count_presence(&list, commands);
@@ -427,7 +433,8 @@ impl Membership {
         let mut list = self.others_of(&cached_list);
         let search = &mut self.reaping().search;
         search.found.retain(|one| list.contains(one));
-        // Mark the full list as unread, because the next scan may need its other members.
+        // Only the suspects are taken from this full list. Forget that it was read, so that the next scan can still find the
+        // other members in it.
         (search.relists_since, search.cached_list) = (None, 0);
         let suspects = self.contender.suspects_on_trial().unwrap_or_default();
         list.retain(|one| suspects.contains(&one.suspect));

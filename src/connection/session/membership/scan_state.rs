@@ -11,11 +11,12 @@ use crate::protocol::client_list::{Account, Listed};
 /// The state of a membership's reap scans. Each queue has the open questions of one kind, in the order of the server's replies.
 #[derive(Default)]
 pub(super) struct Reaping {
-    /// The number of the latest list. Only that one belongs to the present scan.
+    /// The serial number of the latest request for a list of the members' connections. Replies with another number are out of
+    /// date, and are ignored.
     pub(super) list: u32,
-    /// The lists by id that are under way.
+    /// The `CLIENT LIST ID` commands that have no reply yet.
     pub(super) lists: VecDeque<ListById>,
-    /// The counts of presence channels that are under way.
+    /// The unanswered requests to count the subscribers of presence channels. They show which connections are members.
     pub(super) counts: VecDeque<Presence>,
     /// The user and the database of this connection.
     pub(super) account: Option<Account>,
@@ -27,13 +28,14 @@ pub(super) struct Reaping {
     /// The suspects whose `CLIENT KILL` has no reply yet.
     pub(super) killed: VecDeque<Suspect>,
     pub(super) search: Search,
-    /// How often the attempt has got more time because it had to wait for the list cache.
+    /// How often the attempt's time limit was extended by the time that it had waited for a full list. That happens twice at
+    /// most, because a reap scan needs at most two full lists.
     pub(super) discounts: u8,
 }
 
 pub(super) struct ListById {
     pub(super) number: u32,
-    /// The ids that were asked for, sorted for a binary search.
+    /// The server's ids of the connections that the `CLIENT LIST ID` names, sorted for a binary search.
     pub(super) clients: Vec<u64>,
 }
 
@@ -44,19 +46,24 @@ pub(super) struct Search {
     pub(super) cached_list: u64,
     /// The members of this lock in that full list.
     pub(super) found: Vec<Listed>,
-    /// Whether `found` has members that the present scan has not listed yet.
+    /// Whether the list cache has shown members (in `found`) that the running reap scan does not know yet. The scan then has to
+    /// begin again, to include them.
     pub(super) has_news: bool,
     /// Since when the waiter demands a newer full list.
     pub(super) waits_since: Option<Instant>,
     /// When the waiter next looks whether the newer full list has come.
     pub(super) next_look: Option<Instant>,
-    /// If the rate limit has refused this waiter a sweep: the revision of the client's `Sweeps` at that time.
+    /// Set if the client's rate limit has kept this waiter from counting the presence channels of all shared connections (a
+    /// *sweep*). The value is the revision of `Sweeps` at that time. A newer revision means that other waiters have found more
+    /// connections, so that another try is worthwhile.
     pub(super) refused_sweep: Option<u64>,
     /// The waiter's request for a new full list, until the session passes it on to the list cache.
     pub(super) demand: Option<Demand>,
-    /// The growing time between demands for a full list. `None` until a demanded list has shown no new member.
+    /// How long the waiter waits before it asks for another full list. The time grows with each list that shows no new member, so
+    /// that a subscriber that no list can identify does not cause a stream of them. `None` before the first list that the waiter
+    /// has asked for, and again once a new member is found.
     pub(super) gap: Option<Backoff>,
-    /// The earliest time for the next demand, after a full list that showed no new member.
+    /// The earliest time at which the waiter may ask for another full list, if the latest one showed no new member.
     pub(super) next_demand: Option<Instant>,
     /// Since when the scan waits for a full list that confirms its suspects, on a server that cannot list connections by id.
     pub(super) relists_since: Option<Instant>,
@@ -64,7 +71,8 @@ pub(super) struct Search {
 
 /// Why presence channels are counted.
 pub(super) enum Presence {
-    /// To see which connections of the list with this number are on the lock channel.
+    /// To see which of these connections are members of the lock. The number identifies the request for the list of connections
+    /// that they come from.
     Listed(u32, Vec<Listed>),
     /// To see which connections from the list cache are on the lock channel.
     Found(Vec<Listed>),

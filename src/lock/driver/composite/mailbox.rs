@@ -49,8 +49,8 @@ impl Mailbox {
         lock(&self.inbox.backlog).as_ref().is_some_and(|backlog| backlog.is_window_full)
     }
 
-    /// Whether the latest question had to queue, and the server has answered others since the last call. The server is then busy,
-    /// not silent.
+    /// Whether this mailbox's latest question had to wait behind other commands on its connection, and the server has answered
+    /// other questions since this function was last called. A missing answer then means that the server is busy, not silent.
     pub(crate) fn moves_up(&self) -> bool {
         lock(&self.inbox.backlog).as_mut().is_some_and(Backlog::moves)
     }

@@ -62,11 +62,12 @@ impl Plan {
     ) -> Self {
         let blueprint = move |number| {
             let (names, mut options) = part(number)?;
-            // The composite begins the periods at its own grant. Otherwise an acquire that fails would leave periods on its
-            // parts.
+            // A part must not begin the period of `hold_at_least` when it is granted. The composite begins them all once it is
+            // granted as a whole. Otherwise a failed acquire would leave periods on some parts, and these would keep others out.
             (options.expects_periods, options.hold_at_least) =
                 (options.has_periods(), Duration::ZERO);
-            // The composite also sets `hold_at_most` at its own grant, so that waiting for later parts does not use it up.
+            // A part gets no `hold_at_most` either. The composite starts that limit once it has all its parts. Otherwise the wait
+            // for later parts would use up the time of the earlier ones.
             options.hold_at_most = Duration::ZERO;
             Ok((names, options))
         };
@@ -94,8 +95,8 @@ pub trait Parts {
     fn give_up_from(&mut self, part: usize);
     /// Returns why a part waits.
     fn wait_status(&self, part: usize) -> WaitStatus;
-    /// Returns whether another acquire has found this part on the lock channel since the last call. That acquire may have failed
-    /// because of this part.
+    /// Returns whether another acquire has seen this part as a member of its lock, and resets that flag. The other acquire may
+    /// have failed because of this part.
     fn take_met(&mut self, part: usize) -> bool;
     /// Returns whether this part has joined its lock since the last call, for the first time or again.
     fn take_joined(&mut self, part: usize) -> bool;

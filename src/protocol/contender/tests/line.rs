@@ -260,7 +260,8 @@ fn a_wrong_count_does_not_move_a_waiter_ahead() {
     assert_eq!(*out, [902, 892].map(|ahead| Output::Queued { ahead }));
 }
 
-/// An acquire cannot time out before its place is reported. So if nobody answers, it has to join the lock channel.
+/// An acquire can time out only after it has been told its place in the queue. With a short timeout, a waiter in a short line is
+/// told that place when a member answers its liveness check. If nobody answers, it has to join the lock channel.
 #[test]
 fn a_short_acquire_learns_its_place_only_from_a_sign_of_life() {
     for timeout in [0, 30].map(ms) {

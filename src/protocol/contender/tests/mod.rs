@@ -387,7 +387,8 @@ fn the_server_is_blamed_for_a_late_ping_but_not_for_a_silent_member() {
     }
 }
 
-/// If any ping put off the count, a stream of pings could keep a waiter from noticing that all members ahead have died.
+/// A waiter regularly counts the members to notice a crash, and only the ping of a waiter ahead postpones that. If any ping did,
+/// a stream of pings could keep the waiter from noticing that all members ahead have died.
 #[test]
 fn only_the_ping_of_a_waiter_ahead_replaces_a_count() {
     let mut bench = Bench::asking(Mode::Exclusive, 2);
@@ -477,7 +478,8 @@ fn waiters_leave_the_channel_for_the_turn_of_portalocker_3_2() {
     assert!(matches!(outputs[..], [Output::Pong { .. }, Output::BackOff { .. }]), "{outputs:?}");
 }
 
-/// In a crowd a member of portalocker 4 never gets an answer from everybody. So it needs a turn.
+/// A member of portalocker 4 needs an answer from all other members, which it never gets if there are many. So the holder gives
+/// foreign members a turn: it asks all waiters to back off for a while.
 #[test]
 fn a_holder_offers_a_turn_to_foreign_members_once() {
     let mut bench = Bench::new(Mode::Exclusive);
@@ -502,7 +504,7 @@ fn a_waiter_backs_off_for_the_turn_of_foreign_members() {
     bench.on(Input::Unsubscribed);
     assert_eq!(bench.contender.phase(), Phase::BackedOff);
     bench.fire(Timer::Count);
-    // These members leave the channel between two attempts, so an empty channel means nothing.
+    // Foreign members leave the lock channel between two attempts. So an empty channel must not end the waiter's back-off.
     assert_eq!(bench.on(Input::Counted { members: 0, audience: ALL }), []);
     assert!(matches!(bench.fire_only(Timer::Rejoin)[..], [_, Output::Join { number: 1, .. }]));
 }

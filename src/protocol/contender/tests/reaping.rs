@@ -39,7 +39,8 @@ fn until_judged(bench: &mut Bench, members: u64) -> u32 {
     }
 }
 
-/// Ends the time to answer, and returns what the contender does with the second list.
+/// Lets the members' time to answer a reap scan run out. The contender then counts and lists them again, and gets `members` and
+/// `now` as the replies. Returns its `Reap` outputs.
 fn judges(bench: &mut Bench, members: u64, now: &[Suspect]) -> Vec<Output> {
     assert_eq!(bench.fire(Timer::ReapScan), [Output::Count(ALL)]);
     assert_eq!(bench.on(Input::Counted { members, audience: ALL }), [Output::ListMembers]);
@@ -55,7 +56,8 @@ fn a_member_is_ended_only_if_it_is_on_both_lists() {
     let called = bench.now;
     bench.pong(1, HIGH, waiting(Mode::Exclusive));
     until_judged(&mut bench, 3);
-    // A member that has come since is not on the first list, so it is safe.
+    // A reap scan lists the members at its start and at its end. Member 5 has joined in between, so it is only on the second list
+    // and must not be reaped.
     let now = [&listed[..], &[suspect(5, HolderId(0x777))]].concat();
     let killed = judges(&mut bench, 3, &now);
     assert_eq!(killed, [Output::Reap(listed[0]), Output::Reap(legacy)]);

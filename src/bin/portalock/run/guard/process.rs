@@ -54,9 +54,9 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
     };
     let command = spawn(setup, token, &slots)?;
     if setup.shares_group {
-        // Leave the terminal's session. The system ignores Ctrl-Z for a process group that has no parent in another group of
-        // its session, since no shell could continue it. The guard would be such a parent, so Ctrl-Z could stop the job for
-        // good.
+        // Move the guard out of the terminal's session, or Ctrl-Z could stop the job for good. If no shell could continue a
+        // process group, the system protects it by ignoring Ctrl-Z. It takes that to be so if no process of the group has a
+        // parent in another group of the same session. The guard, as the job's parent, would remove that protection.
         let _ = setsid();
     }
     let job = Processes::new(command, setup.shares_group, Tree::below(getpid()));
@@ -80,7 +80,7 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
 /// Whether the job may run.
 enum RunLimit {
     Until(Option<Instant>),
-    /// The time is over, and the guard has stopped these processes.
+    /// The time for which the job may run has passed, and the guard has stopped these processes of the job.
     Over(Vec<Process>),
 }
 
@@ -139,7 +139,8 @@ impl Guarding<'_> {
     fn set_limit(&mut self, until: Option<Instant>) {
         if let RunLimit::Over(stopped) = &mut self.limit {
             if until.is_some_and(|until| until <= Instant::now()) {
-                // The new limit has passed too. Stop the job again, because a shell may have continued it meanwhile.
+                // The job was stopped because its time to run was over, and the new time has passed too. Stop it again, because a
+                // shell may have sent it SIGCONT meanwhile.
                 return stopped.extend(self.job.tree.stop());
             }
             // Continue children before their parents, so that no parent finds its child stopped.
