@@ -119,6 +119,8 @@ pub enum Mutant {
     MaxPauseByOneSentinel,
     /// Lets a new master pause only for this member's reservation time, although another member has a longer one.
     OwnTimeOnly,
+    /// Learns no reservation time from the answer to a liveness check, which is all that a waiter in the line hears of the holder.
+    CheckTellsNoTime,
     /// Extends a new master's pause to another member's announced time even if that member has no reservation, and so cannot
     /// return.
     VisitorsCount,

@@ -163,6 +163,7 @@ impl World {
         let setting = self.plan.hosts[actor / THREADS];
         let mode = if self.dice.below(8) < setting.reads { Mode::Shared } else { Mode::Exclusive };
         let wait = match self.dice.below(8) {
+            _ if self.plan.faults == [Fault::Scene(Scene::StraightToLine)] => Wait::Forever,
             0 => Wait::Once,
             _ if actor > 0 && self.plan.faults == [Fault::Scene(Scene::TriesInPause)] => Wait::Once,
             1 | 2 => Wait::For(span(self.dice.skewed(MS, SECOND))),

@@ -129,6 +129,17 @@ fn a_holder_that_skips_a_term_keeps_the_lock_for_itself() {
 }
 
 #[test]
+fn a_waiter_in_the_line_pauses_for_the_longer_time_of_the_holder() {
+    let faults = &[Fault::Scene(Scene::StraightToLine)][..];
+    let violation = |seed, slip| World::run(Plan::draw(seed, Some(faults), slip)).judge.violation;
+    for seed in 1..=10 {
+        assert_eq!(violation(seed, None), None, "seed {seed}");
+        let violation = violation(seed, Some(Slip::Client(Mutant::CheckTellsNoTime)));
+        assert!(violation.is_some_and(|what| what.contains("believes")), "seed {seed}");
+    }
+}
+
+#[test]
 fn no_single_attempt_is_refused_in_a_pause() {
     let faults = &[Fault::Scene(Scene::TriesInPause)][..];
     for seed in 1..=30 {
@@ -277,6 +288,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_pauses() {
             (OwnObjectsIgnored, &[Fault::Scene(OwnTimes)]),
             (Client(OwnTimeOnly), &[Fault::Scene(MixedTimes)]),
             (Lua("wait, announcement}", "wait, 0}"), &[Fault::Scene(MixedTimes)]),
+            (Client(CheckTellsNoTime), &[Fault::Scene(StraightToLine)]),
             (Client(KeepLongSession), &[Fault::Scene(LoweredSetting)]),
             (HoldersUnasked, &[Fault::Scene(BehindGate)]),
             (Client(VisitorsCount), &[Fault::Scene(Visitor)]),

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use portalock::protocol::{HolderId, Mode, Names};
-use portalock::simulation::{Topology, Usage, VOUCHES_FOR};
+use portalock::simulation::{BusyLocks, RequestEvent, Topology, Usage, VOUCHES_FOR};
 
 use super::jobs::Doing;
 use super::plan::{END, Plan, Setting, Slip, TIMEOUT, Weather};
-use super::programs::LOCK;
+use super::programs::{LOCK, THREADS};
 use super::world::World;
-use crate::agenda::{MS, Moment, SECOND};
+use crate::agenda::{MS, Moment, SECOND, span};
 use crate::driver::Driver;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +32,9 @@ pub enum Scene {
     SkippedTerm,
     /// All hosts die with the server. The first thread then waits in the pause, and the others make single attempts.
     TriesInPause,
+    /// The holder has a longer session, and the second host takes all seats. The third goes straight into the line, and only its
+    /// liveness check meets the holder. The holder is cut off, the second host dies, and the server restarts.
+    StraightToLine,
 }
 
 /// The scenes that a seed can choose.
@@ -64,6 +67,10 @@ impl Scene {
                     Setting { threads: 2, reads, ..usual },
                     Setting { distance: 20 * MS, reads, ..other },
                 ]
+            }
+            Self::StraightToLine => {
+                let late = Setting { begins_at: END, shares: false, ..usual };
+                vec![long(6), Setting { threads: THREADS, ..late }, late]
             }
             Self::Backup => vec![usual, other],
             Self::SkippedTerm => vec![usual, Setting { begins_at: SECOND, ..other }],
@@ -139,6 +146,7 @@ impl World {
                 return 3 * SECOND;
             }
             Scene::SkippedTerm => return self.skip_term(),
+            Scene::StraightToLine => return self.restart_behind_line(until),
             _ => {}
         }
         self.dice.skewed(100 * MS, 3 * SECOND)
@@ -159,6 +167,38 @@ impl World {
         let address = self.masters.promote(0, now);
         self.sentinels.fail_over(address);
         if is_first { 2 * SECOND } else { END }
+    }
+
+    /// The steps take less than `unavailable` together. After that time, waiters also hear the answers to each other's liveness
+    /// checks. Returns the time to the next step.
+    fn restart_behind_line(&mut self, up_by: Moment) -> Moment {
+        let (now, back_at) = (self.now, self.now + 7 * TIMEOUT);
+        let Doing::Holding { until, .. } = &mut self.processes[0].threads[0].doing else {
+            return 10 * MS;
+        };
+        *until = back_at;
+        if let Some(host) = (1..=2).find(|host| !self.processes[*host].is_busy()) {
+            if host == 2 {
+                self.expect_line(host * THREADS);
+            }
+            for thread in &mut self.processes[host].threads {
+                thread.doing = Doing::Idle { until: now };
+            }
+            return 240 * MS;
+        }
+        self.cut_off(0, back_at);
+        // These waiters have met the holder, and would store its pause at the new server.
+        self.crash(1);
+        self.processes[1].paused_until = back_at;
+        self.replace(up_by, false);
+        END
+    }
+
+    /// Tells a lock object that its client has met a line a moment ago.
+    fn expect_line(&mut self, actor: usize) {
+        let (busy, now) = (BusyLocks::default(), span(self.now));
+        busy.note(LOCK, &RequestEvent::MetLine(true), || now);
+        self.machine(actor).expect(busy.contention(LOCK, || now));
     }
 
     fn ask_at_gate(&mut self) {

@@ -224,6 +224,11 @@ impl Membership {
             _ if !self.needs_times() => return,
             Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) => MemberId::Hex(*id),
             Input::Pong { record, .. } => record.id.clone(),
+            Input::Alive | Input::HolderAnswered
+                if self.mutation().is(Mutant::CheckTellsNoTime) =>
+            {
+                return;
+            }
             Input::Alive | Input::HolderAnswered => wire::read_pong(payload, 0).record.id,
             _ => return,
         };
