@@ -164,7 +164,7 @@ typedef int32_t pl_term_type;
 typedef int32_t pl_loss_reason;
 
 /**
- * The beginning or the end of a term, for a callback.
+ * What an election tells its callback: the candidate has become the leader, stops leading, or has failed.
  */
 typedef struct pl_term {
   /**
@@ -172,7 +172,7 @@ typedef struct pl_term {
    */
   pl_term_type kind;
   /**
-   * The error of `PL_TERM_FAILED`, `PL_LOST` for `PL_TERM_LOST`, and else `PL_OK`.
+   * For `PL_TERM_FAILED`, the status of the error. For `PL_TERM_LOST`, `PL_LOST`. Otherwise `PL_OK`.
    */
   pl_status status;
   /**
@@ -280,11 +280,12 @@ typedef struct pl_holder {
    */
   pl_state state;
   /**
-   * Whether it has won an election among foreign waiters: 1 for yes, 0 for no, -1 if it does not say.
+   * Whether this waiter says that it is next to get the lock, in the field `elected` of portalocker's protocol: 1
+   * for yes, 0 for no, -1 if it does not say. This has nothing to do with `pl_election`.
    */
   int32_t elected;
   /**
-   * Whether it is portalocker 3.2.0 or older, which sends no record and always holds exclusively.
+   * Whether it is portalocker 3.2.0 or older, which answers only with a timestamp and always holds exclusively.
    */
   bool legacy;
   /**
@@ -314,9 +315,9 @@ typedef struct pl_holder {
    */
   int64_t reap_after_ms;
   /**
-   * Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
-   * until it returns, or until the reservation expires. `pl_probe_holders` and `pl_probe_permits` also set it with
-   * `period_only`.
+   * Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock until it
+   * returns, or until the reservation expires. `pl_probe_holders` and `pl_probe_permits` also set this field
+   * whenever `period_only` is true.
    */
   bool away;
   /**
@@ -357,7 +358,8 @@ typedef struct pl_loss {
  * callbacks. `call` must not throw an exception, and must not leave by `longjmp`.
  *
  * `drop` is called exactly once, when the library will not call `call` again. It runs on the callback thread, or in a
- * call that sets a callback or frees the lock. So a slow `drop` cannot cause the loss of a lock.
+ * call that sets a callback or frees the lock. It never runs on the keep-alive thread, so a slow `drop` cannot cause
+ * the loss of a lock.
  */
 typedef struct pl_lost_callback {
   /**
@@ -455,7 +457,7 @@ typedef struct pl_lock_in_use {
    */
   uint32_t permits;
   /**
-   * The name of the semaphore, if it is one of its inner locks; else `NULL`.
+   * The name of the semaphore, if this entry is one of the inner locks that a semaphore is built from; else `NULL`.
    */
   const char *part_of;
 } pl_lock_in_use;
@@ -822,7 +824,7 @@ typedef int32_t pl_stat;
 #define PL_LOSS_INTERNAL 5
 
 /**
- * The server is no longer the master, says the server itself, a sentinel or the cluster.
+ * The server is no longer the master. The server itself, a sentinel or the cluster has reported that.
  */
 #define PL_LOSS_DEMOTED 6
 
@@ -848,7 +850,8 @@ extern "C" {
  * at one lock object, so that the statistics have one outcome for each call. `pl_lock_count_turn` or
  * `pl_lock_count_outcome` has to follow. `pl_lock_free` counts the callers that are left as cancelled.
  *
- * These three functions only count. They do not block, and ignore `NULL` and a lock that was freed before.
+ * This function, `pl_lock_count_turn` and `pl_lock_count_outcome` only change the statistics. They do not block, and
+ * ignore `NULL` and a lock that was freed before.
  */
 void pl_lock_count_caller(struct pl_lock *lock);
 
@@ -887,7 +890,7 @@ void pl_lock_cancel_overdue(struct pl_lock *lock);
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
  * @retval PL_OK            no outage is known
- * @retval PL_UNRESPONSIVE  the server has not answered them for half a second
+ * @retval PL_UNRESPONSIVE  the server has not answered these acquires for half a second
  * @return any other status is as in `pl_lock_acquire`
  */
 pl_status pl_lock_outage(const struct pl_lock *lock,
@@ -898,8 +901,8 @@ pl_status pl_lock_outage(const struct pl_lock *lock,
  * further thread share the hold, because readers that overlap could otherwise keep the writer out for ever.
  *
  * Sends nothing until a writer has come. From then on each call asks the server, until an answer shows that no writer
- * waits. A writer that hangs counts for its session timeout and grace. An attempt of portalocker does not name its
- * mode, and counts as a waiting writer for twice the unavailable timeout.
+ * waits. A writer that hangs counts as waiting until its session timeout and grace have passed. An attempt of
+ * portalocker does not name its mode, and counts as a waiting writer for twice the unavailable timeout.
  *
  * @param lock        the lock
  * @param timeout_ms  how long to wait for the server, at most a year; a negative time counts as 0
@@ -979,13 +982,14 @@ pl_status pl_client_ping(const struct pl_client *client,
                          struct pl_error **error);
 
 /**
- * Waits until the server has answered all that the client's locks have sent, and until their leftover reservations are
- * removed. Call it before the program exits, after releases that did not wait for the server. Blocks.
+ * Waits until the server has answered all that the client's locks have sent, and until the reservations of released
+ * locks are removed from the server. Call it before the program exits, after releases that did not wait for the
+ * server. Blocks.
  *
  * @param client      the client
  * @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year)
  * @param error       receives the error; may be `NULL`
- * @retval PL_OK       no release is on its way
+ * @retval PL_OK       the server has confirmed all releases
  * @retval PL_TIMEOUT  the server has not answered in time, or other threads keep a connection busy
  * @retval PL_CANCELLED  `pl_client_cancel` has ended the wait
  * @retval PL_INVALID  an argument is not valid
@@ -1062,8 +1066,8 @@ bool pl_election_is_leader(const struct pl_election *election);
 
 /**
  * Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released. To
- * avoid a deadlock, it does not wait if it is called from that callback, or from another callback for which that one
- * waits.
+ * avoid a deadlock, this function does not wait if it is called from this election's callback, or from another
+ * callback that this election's callback is waiting for.
  */
 void pl_election_resign(struct pl_election *election);
 
@@ -1087,8 +1091,9 @@ pl_status pl_leader_watch_new(const struct pl_client *client,
                               struct pl_error **error);
 
 /**
- * Returns the leader. The first call waits until that is known, and each later one until it has changed. A change is
- * known within a second, and a term is returned once, unless an error came in between.
+ * Returns the leader. The first call waits until the watch knows who leads, and each later call waits for a change.
+ * The watch notices a change within a second. It returns the same term of a leader again only after it has returned an
+ * error.
  *
  * @param watch       the watch
  * @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year), or `PL_WAIT_FOREVER`
@@ -1266,8 +1271,9 @@ pl_status pl_lock_acquire_start(struct pl_lock *lock,
  * Starts an acquire, and waits up to 3 ms for its end. After that it continues like `pl_lock_acquire_start`
  * with the event queue.
  *
- * The calling thread asks the server itself. So a free lock needs no change of threads, and the thread does
- * not block for a lock that is in use. This suits bindings to languages that have their own threads.
+ * The calling thread asks the server itself. So a free lock is acquired without the cost of waking another thread,
+ * while a lock that is in use blocks the caller for at most 3 ms. This suits bindings to languages that have their
+ * own threads.
  *
  * @param lock        the lock
  * @param mode        `PL_MODE_SHARED`, `PL_MODE_EXCLUSIVE`, or `PL_MODE_NONE` for the mode of the lock's
@@ -1367,7 +1373,8 @@ pl_status pl_hold_release(struct pl_lock *lock, pl_hold hold, struct pl_error **
 pl_status pl_hold_release_nowait(struct pl_lock *lock, pl_hold hold, struct pl_error **error);
 
 /**
- * Like `pl_lock_release_unused`, for this hold only. The period of a lost hold stays if the object was acquired again.
+ * Like `pl_lock_release_unused`, for this hold only. If this hold was lost and the object has been acquired again
+ * since, the period of `hold_at_least` is not given back.
  */
 pl_status pl_hold_release_unused(struct pl_lock *lock,
                                  pl_hold hold,
@@ -1425,8 +1432,8 @@ pl_status pl_probe_permits(const struct pl_client *client,
                            struct pl_error **error);
 
 /**
- * Asks who holds the places of `pl_places_new` whose slots are below `places`. This costs the server much less than
- * `pl_probe_permits`. Changes nothing. Blocks.
+ * Asks who holds the places of a job (see `pl_places_new`). Only the slots 0 to `places` - 1 are checked. This costs
+ * the server much less than `pl_probe_permits`. Changes nothing. Blocks.
  *
  * @param client      the client
  * @param name        the name of the places
@@ -1461,9 +1468,9 @@ const struct pl_holder *pl_holders_at(const struct pl_holders *holders,
 void pl_holders_free(struct pl_holders *holders);
 
 /**
- * Ends the connections of all members of a lock or a semaphore that do not answer a ping in time. Ends only
- * connections that have exactly the name of such a member. Every acquire does this when it has to; this function
- * is for people. Blocks.
+ * Ends the connections of all members of a lock or a semaphore that do not answer a ping in time. A connection is
+ * ended only if its name in `CLIENT LIST` is exactly that of a silent member. Acquires do this by themselves when
+ * needed, so this function is for operators' tools. Blocks.
  *
  * @param client      the client
  * @param channel     the name of the lock
@@ -1575,9 +1582,9 @@ pl_status pl_lock_acquire_mode(struct pl_lock *lock,
  * This can block: for a round trip, or for seconds if the server stalls. An event loop uses
  * `pl_lock_release_nowait`.
  *
- * The call waits for the confirmation of the server if the last one is older than half of the unavailable
- * timeout, or of the session timeout. It waits for the longest of these two timeouts and 1 s. Without a
- * confirmation by then, the lock counts as lost.
+ * The call waits for the server to confirm the release only if the server has not confirmed the hold recently: within
+ * half of the unavailable timeout, and within half of the session timeout. The wait is limited to the longer of these
+ * two timeouts, but to no less than 1 s. Without a confirmation by then, the lock counts as lost.
  *
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
@@ -1608,8 +1615,9 @@ pl_status pl_lock_release_nowait(struct pl_lock *lock,
 
 /**
  * Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
- * run the job. The period is given back even if the lock has no connection, as after a loss. Only in that case does
- * the call wait to give it back, for up to 2 s. The period of a shared hold stays: it may be another reader's too.
+ * run the job. The period is given back even if the lock has no connection, as after a loss. Only without a connection
+ * does the call wait until the period is given back, for up to 2 s. The period of a shared hold stays: it may be
+ * another reader's too.
  *
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
@@ -1648,8 +1656,8 @@ void pl_lock_cancel(struct pl_lock *lock);
  * not confirmed the lock for the session timeout. If this process stalled for that long and no other
  * client has asked for the lock, the hold goes on after one round trip.
  *
- * A lock without a session timeout, or one whose connection has just ended, may be lost while this is true.
- * `pl_lock_check` does not have this gap.
+ * A lock without a session timeout, or one whose connection has just ended, may be lost while this is true. Use
+ * `pl_lock_check` to detect such a loss.
  */
 bool pl_lock_is_held(const struct pl_lock *lock);
 
@@ -1717,7 +1725,8 @@ int64_t pl_lock_certain_for(const struct pl_lock *lock);
  * processes, of other languages, and of portalocker 4.2 or newer. A resource can remember the highest token
  * that it has seen, and refuse lower ones. Then a holder that acts late does no harm.
  *
- * If the object was acquired again, a late thread gets the token of that later hold. Use `pl_hold_fencing_token`.
+ * If a thread's hold was lost and another thread has acquired the object since, this function gives the first thread
+ * the token of the new hold. `pl_hold_fencing_token` prevents that.
  *
  * @param lock   the lock
  * @param token  receives the token
@@ -1925,10 +1934,11 @@ void pl_locks_free(struct pl_locks *locks);
 
 /**
  * Ends the holds of a lock. Each holder is told of a loss with `PL_LOSS_EVICTED`, and has its grace before the next
- * grant. Its other locks stay. Blocks.
+ * grant. The holder keeps its other locks. Blocks.
  *
- * The call takes longer than the timeout in two cases. Members that do not answer are reaped as by `pl_reap_silent`.
- * A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
+ * The call takes longer than the timeout in two cases. Members that do not answer are reaped as by `pl_reap_silent`. A
+ * holder that cannot log in any more is disconnected, and the call keeps other clients out while that holder stops its
+ * work.
  *
  * @param client      the client
  * @param name        the name of the lock
@@ -1960,7 +1970,7 @@ pl_status pl_evict(const struct pl_client *client,
 pl_status pl_client_options_new(struct pl_client_options **options, struct pl_error **error);
 
 /**
- * Sets the limit for one attempt to connect with the login, and for each answer of the server.
+ * Sets the limit for one attempt to connect and log in, and for each answer of the server.
  *
  * @param options  the options
  * @param ms       the limit in milliseconds: 1 to 31622400000 (a year). The default is 5000
@@ -2024,10 +2034,9 @@ pl_status pl_client_options_set_password_file(struct pl_client_options *options,
  * Sets whether all locks of the client share one connection. In a cluster they share one connection to each
  * master.
  *
- * Many locks then need few connections. But if the connection is lost, all its locks are lost. Locks of the
- * client with the same name wait for each other in the order of their acquires; readers hold the lock
- * together. One health check covers all locks. Locks with other times, such as another session timeout, share
- * another connection.
+ * Many locks then need few connections. But if the connection is lost, all its locks are lost. Locks of the client
+ * with the same name wait for each other in the order of their acquires; readers hold the lock together. One health
+ * check covers all locks. Locks whose time settings differ, such as the session timeout, get separate connections.
  *
  * If a shared connection falls silent, waiters of this library can end it, but portalocker cannot, because
  * the name of the connection does not contain the names of the locks.
@@ -2159,8 +2168,9 @@ pl_status pl_lock_options_set_timeout(struct pl_lock_options *options,
 
 /**
  * Sets the longest time between two checks by the first waiter whether the holder has crashed. The waiter checks every
- * 22 ms at first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, a
- * waiter backs off for one to three times this time at most.
+ * 22 ms at first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, the
+ * waiter leaves the lock channel so that this writer can get the lock. The waiter comes back after one to three of
+ * these intervals, or as soon as the channel is empty.
  *
  * @param options  the options
  * @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 250
@@ -2172,11 +2182,15 @@ pl_status pl_lock_options_set_check_interval(struct pl_lock_options *options,
                                              struct pl_error **error);
 
 /**
- * Sets how long a holder believes in its lock without a confirmation of the server. The lock survives a stall
- * of holder, network or server of less than three quarters of this time.
+ * Sets how long a holder keeps its lock without hearing from the server. The lock survives a stall of holder, network
+ * or server of less than three quarters of this time.
+ *
+ * With `reconnect` and sentinels or a cluster, the default grows to outlast a failover. With Redis's own defaults it
+ * is then 44 s under Sentinel and 34 s in a cluster. If the URL has `max_pause`, the default with `reconnect` is
+ * instead the longest time that fits into that pause.
  *
  * @param options  the options
- * @param ms       the time in milliseconds: 100 to 31622400000 (a year). The default is 4000
+ * @param ms       the time in milliseconds: 100 to 31622400000 (a year). The default is 4000, except as above
  * @param error    receives the error; may be `NULL`
  * @return `PL_OK` or `PL_INVALID`
  */
@@ -2211,9 +2225,10 @@ pl_status pl_lock_options_set_hold_at_least(struct pl_lock_options *options,
                                             struct pl_error **error);
 
 /**
- * Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps others
- * out for its grace. A longer `hold_at_least` goes on. The library cannot stop a thread that is still at work.
- * Such a thread could see or end a later hold through the `pl_lock_` functions, so use a `pl_hold`.
+ * Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps
+ * others out for its grace. A longer `hold_at_least` still keeps others out until it ends. The library cannot stop a
+ * thread that is still at work. Such a thread could see or end a later hold through the `pl_lock_` functions, so use a
+ * `pl_hold`.
  *
  * @param options  the options
  * @param ms       the time in milliseconds: up to 31622400000 (a year), or 0 for no limit, which is the default
@@ -2227,8 +2242,8 @@ pl_status pl_lock_options_set_hold_at_most(struct pl_lock_options *options,
 /**
  * Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until the period ends.
  * portalocker and portalock 0.1 know no periods, and only the subscription keeps them out. The subscription also ends
- * when the client and its locks are freed. Without this option, a lock stays subscribed only if the server does not
- * keep its period.
+ * when the client and its locks are freed. If this option is off, a released lock stays subscribed only if the server
+ * has not stored the period.
  *
  * @param options  the options
  * @param linger   the default is true
@@ -2240,8 +2255,8 @@ pl_status pl_lock_options_set_linger(struct pl_lock_options *options,
                                      struct pl_error **error);
 
 /**
- * Sets whether a semaphore accepts holders with another number of permits. Each client takes only slots below its own
- * number, so the holders never exceed the greatest one in use. Other lock objects ignore this.
+ * Sets whether a semaphore accepts holders with another number of permits. A client with N permits takes only the
+ * slots 0 to N - 1, so there are never more holders than the greatest N in use. Other lock objects ignore this.
  *
  * @param options    the options
  * @param resizable  the default is false
@@ -2266,11 +2281,12 @@ pl_status pl_lock_options_set_take(struct pl_lock_options *options,
                                    struct pl_error **error);
 
 /**
- * Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
- * connection of a member. A member that announces a longer time gets that.
+ * Sets how often a waiter asks the holder for a sign of life, and how long a member must at least be silent before a
+ * waiter ends its connection. A member whose own session timeout and grace add up to more may be silent for that
+ * longer time.
  *
- * A lock that sets this, but neither `session_timeout` nor `grace`, has no session timeout, and may learn of a
- * loss after the next grant.
+ * A lock that sets this, but none of `session_timeout`, `grace` and `reconnect`, has no session timeout, and may learn
+ * of a loss only after another client has got the lock.
  *
  * @param options  the options
  * @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 1000
@@ -2285,9 +2301,9 @@ pl_status pl_lock_options_set_unavailable_timeout(struct pl_lock_options *option
  * Sets the longest time between two health checks of a held lock. A lock with a session timeout is checked at
  * least four times in that timeout.
  *
- * A lock that sets this, but neither `session_timeout` nor `grace`, has no session timeout. It is lost if a
- * check does not come back within the interval, or within the unavailable timeout if that is shorter. That may
- * be after the next grant.
+ * A lock that sets this, but none of `session_timeout`, `grace` and `reconnect`, has no session timeout. It is lost if
+ * a check does not come back within the interval, or within the unavailable timeout if that is shorter. By then
+ * another client may already have the lock.
  *
  * @param options  the options
  * @param ms       the interval in milliseconds: 100 to 31622400000 (a year), or 0 for no limit. The
@@ -2325,8 +2341,9 @@ pl_status pl_lock_options_set_fencing_clock(struct pl_lock_options *options,
                                             struct pl_error **error);
 
 /**
- * Sets how long the server keeps the fencing counter after the latest token. All members of the lock need
- * `fencing_clock`; without it `pl_lock_new` returns `PL_INVALID`.
+ * Sets how long the server keeps the fencing counter after the latest token. Every client of the lock then needs
+ * `fencing_clock`, or its tokens would start again after the counter has expired. With this option alone,
+ * `pl_lock_new` returns `PL_INVALID`.
  *
  * @param options  the options
  * @param ms       the time in milliseconds: 1 to 31622400000 (a year), or 0 for ever. The default is 0
@@ -2338,9 +2355,10 @@ pl_status pl_lock_options_set_fencing_expiry(struct pl_lock_options *options,
                                              struct pl_error **error);
 
 /**
- * Sets whether a hold outlives its connection. The holder then has a reservation on the server, and keeps the
- * lock if it reaches a master within the session timeout: after a reset, a restart or a failover. In return,
- * the next holder has to wait for the reservation after a crash, and after the start of a server.
+ * Sets whether a hold outlives its connection. The holder then has a reservation on the server, and keeps the lock if
+ * it reaches a master within the session timeout: after a reset, a restart or a failover. The price is a delay: after
+ * a holder has crashed, the next one waits until the reservation expires. A server that has just started delays grants
+ * for as long, so that earlier holders can return.
  *
  * @param options  the options
  * @param yes      the default is `false`
@@ -2380,7 +2398,8 @@ pl_status pl_lock_options_set_label(struct pl_lock_options *options,
                                     struct pl_error **error);
 
 /**
- * Sets whether people who ask who holds the lock see the host name, the process id, the label and the time.
+ * Sets whether people who ask who holds the lock see the host name, the process id, the label, and since when this
+ * client holds or waits.
  *
  * @param options  the options
  * @param yes      the default is `true`
@@ -2400,12 +2419,12 @@ void pl_lock_options_free(struct pl_lock_options *options);
  * Makes a lock object for one permit of a semaphore. Sends nothing to the server. At most `permits` objects with
  * this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
  *
- * All functions for locks take the object, but not in shared mode. A fencing token belongs to the slot. An acquire
- * fails with `PL_INVALID` if holders have another number of permits, unless it is resizable. docs/recipes.md has the
- * details.
+ * The object works with all functions for locks, but cannot be acquired in shared mode. Each slot has its own fencing
+ * tokens. An acquire fails with `PL_INVALID` if holders have another number of permits, unless the option `resizable`
+ * is set. docs/recipes.md has the details.
  *
  * @param client   the client; may be freed before the lock
- * @param name     as in `pl_lock_new`, with room for `-permits-256` behind it
+ * @param name     as in `pl_lock_new`, but short enough that the library can append `-permits-256`
  * @param permits  1 to 256
  * @param options  the settings, or `NULL` for the defaults; copied
  * @param lock     receives the object; free it with `pl_lock_free`
@@ -2420,8 +2439,8 @@ pl_status pl_semaphore_new(const struct pl_client *client,
                            struct pl_error **error);
 
 /**
- * Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if no
- * permit is held. If the object holds several permits, the result is the lowest slot. Does not block.
+ * Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same slot. -1
+ * if no permit is held. If the object holds several permits, the result is the lowest slot. Does not block.
  */
 int32_t pl_lock_slot(const struct pl_lock *lock);
 
@@ -2433,9 +2452,10 @@ int32_t pl_lock_slot_at(const struct pl_lock *lock,
                         size_t index);
 
 /**
- * Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the
- * plain lock with this name. With one place, the fencing token belongs to the plain lock, and there is no slot. A
- * waiter costs the server as much as one plain waiter for each place, so few should wait.
+ * Makes a lock object that limits how many copies of a job run at once. Each running copy holds one of the `places`.
+ * The object is a resizable semaphore whose slot 0 is also the ordinary lock with this name. If `places` is 1, the
+ * fencing token is that of the ordinary lock, and there is no slot. Each waiter costs the server as much as `places`
+ * waiters for an ordinary lock, so keep the waiters few.
  *
  * @param client   the client; may be freed before the lock
  * @param name     as in `pl_semaphore_new`
@@ -2456,12 +2476,12 @@ pl_status pl_places_new(const struct pl_client *client,
  * Makes a lock object that holds several locks, all or none, under one timeout. Sends nothing to the server. Sets
  * never deadlock with each other, and do not starve. The loss of one lock is the loss of the set.
  *
- * All functions for locks take the object, but not in shared mode: each name has its own mode. The name of the
- * object is the first name in the order of their bytes.
+ * The object works with all functions for locks, but cannot be acquired in shared mode, because `modes` sets the mode
+ * of each lock. `pl_lock_name` returns the name that comes first when the names are sorted by their bytes.
  *
  * @param client   the client; may be freed before the lock
- * @param names    `count` names as in `pl_lock_new`: 1 to 256 different ones. A repeated name counts once, in the
- *                 stronger mode
+ * @param names    `count` names as in `pl_lock_new`: 1 to 256 different ones. A repeated name counts once, and is
+ *                 exclusive if any of its modes is
  * @param modes    `count` modes, `PL_MODE_SHARED` or `PL_MODE_EXCLUSIVE`; `NULL` if all are exclusive
  * @param count    the length of the arrays
  * @param options  the settings of each lock, or `NULL` for the defaults; copied
@@ -2536,8 +2556,8 @@ pl_status pl_hold_verify_begin(struct pl_lock *lock,
  * Reads the statistics of a client and its locks, from the making of the client until now. Sends nothing,
  * does not block, and copies only some kilobytes.
  *
- * Each value is exact. If other threads work meanwhile, two values may be from slightly different moments.
- * But a part is never greater than its whole.
+ * Each value is exact. If other threads work meanwhile, two values may be from slightly different moments. But a count
+ * never exceeds one that includes it: for example, `PL_STAT_HELD` never exceeds `PL_STAT_ACQUIRES`.
  *
  * @param client  the client
  * @param stats   receives the statistics; free them with `pl_stats_free`
