@@ -181,8 +181,8 @@ pub enum Mutant {
     /// Lets a reader put off its own reap scan whenever another reader runs one, even if that reader will give up before it can
     /// reap.
     RelyOnAnyScan,
-    /// A writer that gives up its seat too soon to get the lock or to reap calls one waiter from the line, instead of two. Under
-    /// overload, each waiter is then called only just before it gives up.
+    /// Calls only one waiter after giving up a seat unused. Under overload the first waiter in the line has waited longest, and is
+    /// about to give up too. The correct code calls two, so that the calls reach waiters with time left.
     WasteSeats,
     /// Never visits the lock channel from the line.
     NeverVisit,

@@ -395,8 +395,8 @@ impl Membership {
                     || finds.contains(&one.suspect)
                     || search.found.contains(one)
             });
-            // The rate limit has refused to count the presence channels of all shared connections, so only those that were found
-            // before are counted. Mark the full list as unread (number 0), so that the others are counted later.
+            // A client may count only so many channels a second, and has used that up. So check only the shared connections that
+            // recent searches found as members. Mark the full list as unread (number 0), to check the rest when the limit allows.
             (search.refused_sweep, search.cached_list) = (Some(revision), 0);
         }
         self.count_presence(&list, commands);
