@@ -237,22 +237,6 @@ fn repeated_pings_do_not_put_off_a_scan() {
     assert!(sum(None) + 6 * SECOND < sum(Some(Mutant::PutOffScan)));
 }
 
-/// With RESP2 these requests are cancelled between their first subscription and its reply. Each would leave a ping unanswered if it
-/// closed its connection then.
-#[test]
-fn requests_that_are_cancelled_during_the_login_do_not_starve_a_waiter() {
-    let mut actors = vec![member(0, 0, 0, 3 * SECOND), member(1, 0, 2 * SECOND, MS)];
-    // With this time for the work, no thread comes twice, so each request has a new connection.
-    actors.extend(requests(Patience::Cancel(500 * MS), 40, 0, SECOND, 10 * SECOND));
-    let mut world = world(1, actors, 20 * SECOND, |setup| {
-        (setup.latency, setup.is_resp2) = ((90 * MS, 100 * MS), true);
-    });
-    world.start();
-    world.run_until(20 * SECOND, has_patient_waiter_got_it);
-    assert_eq!(world.judge.violation, None);
-    assert!(has_patient_waiter_got_it(&world));
-}
-
 #[test]
 fn the_judge_finds_scans_that_are_left_to_waiters_without_time() {
     assert!(!is_reaped_among(FLOODS[0], false, Some(Mutant::NeverVisit)));

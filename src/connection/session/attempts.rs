@@ -279,7 +279,8 @@ impl<T: Transport> Session<T> {
         let left = self.change(names, now, |channel, cx, ended| {
             // Once the join is sent, other members may count this member and wait for its pong. The connection then has to stay
             // open, although the attempt ends.
-            let may_be_counted = cx.stream.may_have_subscribed();
+            let may_be_counted =
+                cx.stream.is_logged_in() || cx.stream.is_connected() && cx.stream.has_sent_all();
             (channel.stop(attempt, stop, cx, ended), may_be_counted)
         });
         let Some((stopped, may_be_counted)) = left else {

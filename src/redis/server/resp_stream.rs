@@ -510,14 +510,6 @@ impl<T: Transport> RespStream<T> {
         self.pending.is_none()
     }
 
-    /// Whether a subscription may have reached the server. That is possible before the login is answered, because the first
-    /// subscription is sent together with the login of its socket. With RESP2, commands for the other socket may still be unsent
-    /// then.
-    pub(crate) fn may_have_subscribed(&self) -> bool {
-        let is_sent = self.second.as_ref().is_some_and(|second| second.side() == Side::Channels);
-        self.is_logged_in() || self.is_connected() && (is_sent || self.has_sent_all())
-    }
-
     /// Whether the connection is established.
     pub(crate) fn is_connected(&self) -> bool {
         self.transports().all(Transport::is_connected)
