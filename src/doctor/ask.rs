@@ -78,12 +78,18 @@ fn role_needs(connection: &mut BlockingConnection) -> Result<Option<&'static str
 /// Returns the server's message if it refuses all writes, because it is full or cannot save. The test write is queued in a
 /// transaction and then discarded, so it changes nothing.
 fn no_writes(connection: &mut BlockingConnection, names: &Names) -> Result<Option<String>> {
-    // If `MULTI` is refused, give up: outside a transaction, `INCR` would really change the counter.
-    if let Reply::Refused(_) = question(connection, &["MULTI"])? {
+    // Without `DISCARD` the transaction would never end, and the server would only queue the doctor's further commands. Without
+    // `MULTI`, `INCR` would really change the counter.
+    if question(connection, &["DISCARD"])?.reason().is_some_and(Reason::is_final)
+        || question(connection, &["MULTI"])?.reason().is_some()
+    {
         return Ok(None);
     }
     let answer = question(connection, &["INCR", &names.fence_key().to_string()])?;
-    question(connection, &["DISCARD"])?;
+    // A full Redis 5 refuses `DISCARD` too. `EXEC` then ends the transaction, which is empty because `INCR` was refused.
+    if question(connection, &["DISCARD"])?.reason().is_some() && answer.reason().is_some() {
+        question(connection, &["EXEC"])?;
+    }
     Ok(match answer {
         Reply::Refused(refusal)
             if matches!(refusal.reason, Reason::CannotSave | Reason::OutOfMemory) =>

@@ -193,6 +193,15 @@ fn each_missing_right_is_found_by_a_dry_run() {
     }
 }
 
+/// In a transaction that cannot be ended, the server would answer each dry run with `QUEUED`.
+#[test]
+fn a_missing_right_is_found_for_a_user_that_cannot_discard_a_transaction() {
+    needs!(DryRun);
+    let rights = [without("+eval").as_slice(), &DOCTOR, &["+multi"]].concat();
+    let (_server, url) = with_user(&NAMES, &rights);
+    assert_eq!(problems(&url, Some("jobs")), one_problem("+eval", Severity::Warning));
+}
+
 /// The user has only the rights that locks need. The doctor tries the commands that it can try.
 #[test]
 fn each_missing_right_is_found_without_a_dry_run() {
