@@ -277,6 +277,8 @@ struct Watch {
     counting: bool,
     gone_off: bool,
     in_line: bool,
+    /// Whether the latest join is a visit from the line, to which the contender has not returned yet.
+    visiting: bool,
     /// The number of the latest ping.
     asked: Option<u32>,
     /// The members that have said that they hold, since the echo of the latest ping.
@@ -297,6 +299,7 @@ impl Watch {
             counting: false,
             gone_off: false,
             in_line: false,
+            visiting: false,
             asked: None,
             holders: BTreeMap::new(),
             listed: Vec::new(),
@@ -388,6 +391,7 @@ impl Watch {
                 );
                 self.holders.clear();
                 assert!(!self.leaving && !self.in_line);
+                self.visiting = self.contender.is_visiting();
             }
             Output::Ask { number, subscribe, .. } => {
                 let next = if subscribe { self.asked.map(|n| n + 1) } else { Some(number) };
@@ -421,6 +425,7 @@ impl Watch {
             Output::Pong { answer, .. } => self.check_answer(answer),
             Output::Granted => {
                 assert!(!self.granted, "the lock must be granted only once");
+                assert!(!self.visiting, "a visitor must not overtake the line");
                 self.granted = true;
                 let wants = self.contender.wants();
                 let blocks = |held: &Mode| !held.admits(wants);
@@ -433,6 +438,7 @@ impl Watch {
             Output::Leave | Output::LeaveForLine { .. } => {
                 assert!(!self.leaving, "the contender must leave only once");
                 self.leaving = true;
+                self.in_line |= self.visiting && output != Output::Leave;
                 self.holders.clear();
             }
             Output::DrawTicket => {
@@ -448,7 +454,8 @@ impl Watch {
                 );
             }
             Output::EnterLine => {
-                assert!(!self.gone_off, "the contender must go into the line only once");
+                let returns = std::mem::take(&mut self.visiting);
+                assert!(!self.gone_off || returns, "only a visitor may go into the line again");
                 assert!(!self.leaving && self.contender.ticket().is_some());
                 (self.gone_off, self.in_line) = (true, true);
             }

@@ -634,10 +634,12 @@ impl Contender {
             Stage::Joining { .. } | Stage::Waiting(_) => self.leave_channel(None),
             // The lock channel is being left already.
             Stage::BackingOff(_) | Stage::EnteringLine { .. } => {
+                // A visitor on its way back is still subscribed to the line. One that backs off has left the line too.
+                let is_in_line = self.is_visiting() && self.phase() == Phase::EnteringLine;
                 self.stage = Stage::Leaving { held: None };
                 let confirm = false;
                 self.outputs.extend(self.has_seat().then_some(Output::DropSeat { confirm }));
-                self.outputs.extend(self.is_visiting().then_some(Output::LeaveLine { confirm }));
+                self.outputs.extend(is_in_line.then_some(Output::LeaveLine { confirm }));
             }
             Stage::BackedOff(_) if self.has_seat() => {
                 self.stage = Stage::Leaving { held: None };
