@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 /// The most members on a lock channel, the holder included: four waiters, and a few that were called
 /// because others were slow in a rush. The others are in the line.
 const ON_CHANNEL: u64 = 12;
+/// Valkey 9 miscounts 8, 15 and 16 seats, and a wrong count stops no call. So a rush that reaches 8 seats can go on beyond 16.
+const ON_CHANNEL_WITH_WRONG_COUNTS: u64 = 24;
 /// A time limit that is longer than many acquires need to form a queue.
 const LONG: Duration = Duration::from_secs(60);
 /// A count from here on is wrong. Valkey 9 gives such counts.
@@ -175,6 +177,12 @@ impl Meter {
             as u64
     }
 
+    fn are_few(&mut self, on_channel: u64) -> bool {
+        on_channel <= ON_CHANNEL
+            || on_channel <= ON_CHANNEL_WITH_WRONG_COUNTS
+                && self.info("server").contains("valkey_version:9.")
+    }
+
     /// Waits until `members` members and waiters are there, the holder included, and all but a few
     /// are in the line. A waiter that goes from the line to the lock channel counts twice for a moment, so two looks
     /// have to agree.
@@ -183,7 +191,7 @@ impl Meter {
         let mut agreeing = 0;
         loop {
             let (on_channel, line) = self.queue(name);
-            let is_there = on_channel <= ON_CHANNEL && on_channel + line == members as u64;
+            let is_there = on_channel + line == members as u64 && self.are_few(on_channel);
             agreeing = if is_there { agreeing + 1 } else { 0 };
             if agreeing == 2 {
                 return;
