@@ -96,7 +96,8 @@ pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error
 /// further thread share the hold, because readers that overlap could otherwise keep the writer out for ever.
 ///
 /// Sends nothing until a writer has come. From then on each call asks the server, until an answer shows that no writer
-/// waits. A writer that hangs counts as waiting until its session timeout and grace have passed. An attempt of
+/// waits. A single attempt, or one with `fail_when_locked`, does not wait. A writer that has given up counts until the
+/// server has seen it leave, and one that hangs until its session timeout and grace have passed. An attempt of
 /// portalocker does not name its mode, and counts as a waiting writer for twice the unavailable timeout.
 ///
 /// @param lock        the lock

@@ -41,7 +41,7 @@ pub struct Ping {
     /// The members that have to answer.
     pub audience: Audience,
     /// Whether the sender will leave soon, so that others must not rely on it. That is true of a reader that has too little time
-    /// to finish its reap scan, and of a visitor from the line.
+    /// to finish its reap scan, of a writer that only tries, and of a visitor from the line.
     pub is_brief: bool,
 }
 

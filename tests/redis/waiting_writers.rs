@@ -26,6 +26,14 @@ fn learns(reader: &Lock, writer_waits: bool) -> bool {
     wait_until(LONG, || reader.writer_waits(LONG) == writer_waits)
 }
 
+/// Whether the reader says that a writer waits, while the server is stopped.
+fn says_unanswered(server: &Server, reader: &Lock) -> bool {
+    server.stop();
+    let waits = reader.writer_waits(Duration::ZERO);
+    server.cont();
+    waits
+}
+
 /// Runs a case with RESP3 and RESP2, each with an own and a shared connection.
 fn on_each_connection(case: impl Fn(&Server, &Client)) {
     for server in [Server::start(), Server::without_resp3(&[])] {
@@ -52,8 +60,8 @@ fn a_writer_that_has_only_tried_does_not_wait() {
     on_each_connection(|server, own| {
         let (reader, writer) = (reading(own), lone_lock(&server.tcp_url(), NAME));
         assert_eq!(status(writer.try_acquire()), Status::Locked);
-        assert!(wait_until(LONG, || server.members(NAME) == 1));
-        assert!(!reader.writer_waits(LONG));
+        // The server may not have read the writer's leave yet, so the answer must not depend on it.
+        assert!(!says_unanswered(server, &reader));
     });
 }
 
@@ -97,19 +105,12 @@ fn a_writer_that_hangs_stops_counting() {
 fn the_server_is_asked_only_after_a_writer_has_come() {
     let server = Server::start();
     let reader = reading(&client(&server.url()));
-    let says_unanswered = || {
-        server.stop();
-        let waits = reader.writer_waits(Duration::ZERO);
-        server.cont();
-        waits
-    };
-    assert!(!says_unanswered());
-    let writer = lone_lock(&server.url(), NAME);
-    assert!(
-        wait_until(LONG, || status(writer.try_acquire()) == Status::Locked && says_unanswered())
-    );
+    assert!(!says_unanswered(&server, &reader));
+    let writer = waiting(&client(&server.url()));
+    assert!(wait_until(LONG, || says_unanswered(&server, &reader)));
+    writer.cancel();
     assert!(learns(&reader, false));
-    assert!(!says_unanswered());
+    assert!(wait_until(LONG, || !reader.writer_waits(LONG) && !says_unanswered(&server, &reader)));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::protocol::{Asker, Mode, announced_in};
+use crate::protocol::{Asker, Mode, Ping, announced_in};
 
 /// What a connection knows of writers that wait for a lock that it holds.
 #[derive(Clone, Copy, Debug)]
@@ -28,10 +28,13 @@ pub(super) struct WriterSigns {
 impl WriterSigns {
     /// Notes a ping. A writer counts as waiting for twice `unavailable` after its ping, because the first waiter pings once in
     /// that time. If the writer's id announces that it may be silent for longer, that longer time applies.
-    pub(super) fn note(&mut self, asker: &Asker, unavailable: Duration, now: Instant) {
+    ///
+    /// A writer that says it will leave soon does not count. The server may still count it when its try has already returned, and
+    /// a reader would then give way to nobody.
+    pub(super) fn note(&mut self, ping: &Ping, unavailable: Duration, now: Instant) {
         let silence = unavailable * 2;
-        match asker {
-            Asker::Member { id, shared_id, wants: Mode::Exclusive, .. } => {
+        match ping.asker {
+            Asker::Member { id, shared_id, wants: Mode::Exclusive, .. } if !ping.is_brief => {
                 let announced = announced_in(shared_id.map_or(id.0, |shared_id| shared_id.0));
                 let expires = now + silence.max(announced.unwrap_or_default());
                 self.writers_expire = self.writers_expire.max(Some(expires));

@@ -408,7 +408,7 @@ impl Membership {
     fn feed(&mut self, now: Instant, input: Input) {
         self.report_wait(&input);
         if let Input::Ping(ping) = &input {
-            self.writer_signs.note(&ping.asker, self.contender.timing().unavailable, now);
+            self.writer_signs.note(ping, self.contender.timing().unavailable, now);
         }
         let (was_scanning, was_resolved) =
             (self.contender.is_scanning(), self.contender.is_resolved());
@@ -1008,9 +1008,10 @@ impl Membership {
         let reply_to = ReplyTo::Token(self.contender.reply_to(number));
         let (shared_id, ticket) = (self.contender.shared_id(), self.contender.ticket());
         let asker = Asker::Member { id, wants, shared_id, ticket };
-        let scans_for_readers = wants == Mode::Shared && self.contender.is_scanning();
-        let is_brief =
-            self.is_visitor || scans_for_readers && self.contender.is_brief(self.time(now));
+        let is_brief = match wants {
+            Mode::Exclusive => self.is_visitor || self.contender.timing().non_blocking,
+            Mode::Shared => self.contender.is_scanning() && self.contender.is_brief(self.time(now)),
+        };
         let payload = wire::write_ping(names, &Ping { reply_to, asker, audience, is_brief });
         let payload = wire::with_client(payload, self.client_id);
         match audience {
