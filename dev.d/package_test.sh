@@ -61,11 +61,12 @@ export -f sources_at
 
 # before_and_now REVISION
 before_and_now() {
-    local dir=$PACKING/before-$1
+    local dir=$PACKING/before-$1 build=$PACKING/cargo-before
     if [ ! -e "$dir/libportalock.so" ]; then
-        sources_at "$1" "$dir" &&
-            (cd "$dir" && CARGO_TARGET_DIR=$dir/target cargo build --locked --lib) &&
-            cp "$dir/target/debug/libportalock.so" "$dir" && rm -rf "$dir/target" || return
+        # The versions share their compiled dependencies. Cargo would also take one version's library for another's.
+        sources_at "$1" "$dir" && rm -rf "$build"/debug/.fingerprint/portalock-* &&
+            (cd "$dir" && CARGO_TARGET_DIR=$build CARGO_INCREMENTAL=0 cargo build --locked --lib) &&
+            cp "$build/debug/libportalock.so" "$dir" || return
     fi
     PORTALOCK_BEFORE=$dir/libportalock.so \
         cargo test --locked --test mixed two_versions_share_one_lock -- --ignored --nocapture
