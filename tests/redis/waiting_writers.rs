@@ -66,6 +66,21 @@ fn a_writer_that_has_only_tried_does_not_wait() {
 }
 
 #[test]
+fn a_writer_that_tries_on_the_readers_connection_does_not_wait() {
+    let server = Server::start();
+    let own = sharing_client(&server.tcp_url());
+    let (reader, writer) = (reading(&own), lock(&own, NAME));
+    std::thread::scope(|scope| {
+        let tries = scope.spawn(|| {
+            (0..500).for_each(|_| assert_eq!(status(writer.try_acquire()), Status::Locked))
+        });
+        while !tries.is_finished() {
+            assert!(!reader.writer_waits(LONG));
+        }
+    });
+}
+
+#[test]
 fn writers_in_the_line_wait_after_those_before_them_have_died() {
     on_each_connection(|server, own| {
         let reader = reading(own);

@@ -134,7 +134,7 @@ impl ChannelState {
 
     /// What is known of waiting writers. The server cannot count those that wait for their turn on this connection.
     pub(super) fn writer_sign(&self, now: Instant) -> Option<WriterSign> {
-        if self.waiting.iter().any(|next| next.wants() == Mode::Exclusive) {
+        if self.waiting.iter().any(|next| next.is_patient_writer()) {
             return Some(WriterSign::Waits);
         }
         self.on_lock_channel()?.writer_sign(now)
@@ -199,7 +199,8 @@ impl ChannelState {
         active.pass_on_pause(&new, cx.now);
         let is_undecided = active.request.is_undecided(cx.now);
         active.request.notify(RequestEvent::Met);
-        if active.has_rivals() && new.needs_ticket() {
+        // Only such a writer can enter the line, so no other has use for a ticket.
+        if active.has_rivals() && new.is_patient_writer() {
             new.draw_early(cx);
         }
         let ahead = usize::from(active.is_waiter()) + self.waiting.len();

@@ -29,8 +29,8 @@ impl WriterSigns {
     /// Notes a ping. A writer counts as waiting for twice `unavailable` after its ping, because the first waiter pings once in
     /// that time. If the writer's id announces that it may be silent for longer, that longer time applies.
     ///
-    /// A writer that says it will leave soon does not count. The server may still count it when its try has already returned, and
-    /// a reader would then give way to nobody.
+    /// A writer's brief ping does not count. It comes from a try, which the server may still count after it has returned, so that a
+    /// reader would give way to nobody. Or it comes from a visitor, which is behind the writers on the lock channel.
     pub(super) fn note(&mut self, ping: &Ping, unavailable: Duration, now: Instant) {
         let silence = unavailable * 2;
         match ping.asker {

@@ -453,6 +453,7 @@ impl Contender {
                 self.note_life(&MemberId::Hex(id), shared_id);
                 self.note_asker(now, id, wants);
                 self.note_scan_of_other(now, &ping);
+                // A try or a visitor leaves again, so it is not ahead of the waiters in the line.
                 if wants == Mode::Exclusive && !ping.is_brief {
                     self.line.note_member(id);
                 }

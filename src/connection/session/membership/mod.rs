@@ -291,9 +291,8 @@ impl Membership {
         self.send(Priority::Urgent, cx, Commands::alive);
     }
 
-    /// Whether a ticket is useful while this membership waits for others on its connection. Readers never enter the line, and an
-    /// acquire that does not wait gives up at once.
-    pub(super) fn needs_ticket(&self) -> bool {
+    /// Whether this is a writer that waits for a busy lock, and does not only try.
+    pub(super) fn is_patient_writer(&self) -> bool {
         self.wants() == Mode::Exclusive && !self.contender.timing().non_blocking
     }
 
