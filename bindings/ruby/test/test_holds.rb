@@ -20,7 +20,7 @@ class HoldsTest < PortalockTest
   def test_a_hold_has_the_token_of_each_name_of_a_set
     names = [lock_name, "#{lock_name}-2"]
     client.lock(names.last, fencing: true, timeout: LONG) { nil }
-    tokens = client.lock_set(names, fencing: true, timeout: LONG, hold: true) do |hold|
+    tokens = client.lock_set(names, fencing: true, timeout: LONG, unavailable_timeout: LONG, hold: true) do |hold|
       elsewhere { names.map { |name| hold.fencing_token_of(name) } }
     end
     assert_equal [1, 2], tokens

@@ -93,6 +93,8 @@ class JobTurnsTest < JobsCase
       3.times { |id| push(job, id) && await_scheduled(id + 1) }
       holder.release
       eventually("the second job") { lines("begins", 1).any? }
+      # Rails schedules a retry only after the lock is released.
+      await_scheduled(2)
       application.run("Sidekiq::ScheduledSet.new.select { _1.value.include?('Job-0') }.each(&:add_to_queue).size")
       eventually("the third fetch") { lines("fetched", 0).size >= 3 }
       await_scheduled(2)
