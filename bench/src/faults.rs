@@ -78,19 +78,16 @@ impl Fault {
             Self::Pause(span) => stop_for(span, |signal| holder.signal(signal)),
             Self::Stall(span) => stop_for(span, |signal| server.signal(signal)),
             Self::Blip(span) => {
-                proxy.set_silent(true);
+                proxy.hold();
                 sleep(span);
-                proxy.set_silent(false);
+                proxy.resume();
             }
-            Self::Partition | Self::LateWaiter => proxy.set_silent(true),
-            Self::Reset => proxy.close(),
-            Self::HalfClose => {
-                proxy.forget();
-                proxy.close();
-            }
+            Self::Partition | Self::LateWaiter => proxy.hold(),
+            Self::Reset => proxy.cut(),
+            Self::HalfClose => proxy.cut_server_ends(),
             Self::Restart => server.restart(),
             Self::Replace => {
-                proxy.forget();
+                proxy.silence_open_connections();
                 server.restart();
             }
         }
@@ -102,14 +99,14 @@ impl Fault {
         if who == RECONNECT {
             server.settle();
         }
-        let proxy = Proxy::start(&server, Duration::ZERO);
+        let proxy = Proxy::before(server.port);
         let join = |url: &str| -> Box<dyn Member> {
             match who {
                 ETCD => Box::new(Etcdctl::join(url)),
                 _ => Box::new(Worker::own(&["member", who, url])),
             }
         };
-        let mut holder = join(&proxy.url);
+        let mut holder = join(&proxy.url());
         time_of(Event::Granted, &mut *holder, now() + START).expect("a free lock was not granted");
         let waiter = (self != Self::LateWaiter).then(|| join(&server.url));
         sleep(calm);

@@ -16,8 +16,8 @@ mod own;
 mod pages;
 mod postgres;
 mod process;
+#[path = "../../tests/support/proxy.rs"]
 mod proxy;
-mod relay;
 mod report;
 mod work;
 

@@ -5,8 +5,11 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
 
 use tempfile::TempDir;
+
+use crate::proxy::Proxy;
 
 /// The C program with the library of the release that a pair is compared with.
 pub const BASELINE: &str = "C, baseline";
@@ -36,10 +39,6 @@ pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-pub fn url_of(port: u16) -> String {
-    format!("redis://127.0.0.1:{port}")
-}
-
 /// Starts a server with this port and folder. Returns the process when it listens, or `None` if it has ended.
 type Launch = fn(u16, &Path) -> Option<Child>;
 
@@ -64,7 +63,7 @@ impl Server {
             let port = free_port();
             let dir = TempDir::new().unwrap();
             let child = launch(port, dir.path())?;
-            Some(Self { child, url: url_of(port), port, dir, launch })
+            Some(Self { child, url: format!("redis://127.0.0.1:{port}"), port, dir, launch })
         };
         (0..5).find_map(attempt).expect("the server does not start")
     }
@@ -96,6 +95,11 @@ impl Server {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
         self.child = (self.launch)(self.port, self.dir.path()).expect("the server does not start");
+    }
+
+    /// Returns a URL by which each round trip to the server takes `round_trip` longer. It works until the calling thread ends.
+    pub fn distant_url(&self, round_trip: Duration) -> String {
+        Proxy::far(self.port, round_trip).url()
     }
 
     /// Notes that the server has been the master for long. So the first lock with `reconnect` need not wait.

@@ -1,4 +1,5 @@
 //! A proxy between clients and their server. It can delay, change, hold back or lose their data, and cut their connections.
+#![allow(dead_code)]
 
 use std::borrow::Cow;
 use std::io::{Read, Write};
@@ -165,8 +166,17 @@ impl Proxy {
 
     /// Closes both ends of all connections, also during a silence.
     pub fn cut(&self) {
-        let state = self.path.state.lock().unwrap();
-        state.connections.iter().filter_map(Weak::upgrade).for_each(|ends| ends.close());
+        self.open_connections().iter().for_each(|ends| ends.close());
+    }
+
+    /// Closes the server's end of all connections, and never lets their clients know.
+    pub fn cut_server_ends(&self) {
+        self.silence_open_connections();
+        self.open_connections().iter().for_each(|ends| _ = ends.server.shutdown(Shutdown::Both));
+    }
+
+    fn open_connections(&self) -> Vec<Arc<Ends>> {
+        self.path.state.lock().unwrap().connections.iter().filter_map(Weak::upgrade).collect()
     }
 }
 

@@ -9,7 +9,6 @@ use super::{Bench, PING, quantile, side_by_side, time};
 use crate::faults::etcd;
 use crate::postgres;
 use crate::process::{Server, Worker};
-use crate::proxy::distant_url;
 use crate::work::{RECONNECT, now, peer};
 
 /// How the clients use portalock, and the most round trips for the hand-over of a lock.
@@ -67,7 +66,7 @@ impl Bench {
         for (ms, clients) in
             self.pick(&[(1, 16), (1, many), (10, 16), (10, many)][..], &[(1, many)])
         {
-            let url = distant_url(&self.server, Duration::from_millis(*ms));
+            let url = self.server.distant_url(Duration::from_millis(*ms));
             let column = format!("{ms} ms, {clients} clients");
             let round_trip = round_trip(&url);
             // A set has a connection for each name, which would be too many for the proxy.
@@ -95,13 +94,13 @@ impl Bench {
     fn other_servers(&mut self) {
         let (ms, clients) = self.pick((10, 16), (1, 2));
         let (delay, column) = (Duration::from_millis(ms), format!("{ms} ms, {clients} clients"));
-        let round_trip = round_trip(&distant_url(&self.server, delay));
+        let round_trip = round_trip(&self.server.distant_url(delay));
         for (who, row, server) in [
             ("etcd", "etcd", Server::of(etcd::launch_without_fsync)),
             ("PostgreSQL", "PostgreSQL's advisory lock", Server::of(postgres::launch)),
         ] {
             let trips =
-                hand_over(&processes(who, &distant_url(&server, delay), clients)) / round_trip;
+                hand_over(&processes(who, &server.distant_url(delay), clients)) / round_trip;
             self.report.cell(row, &column, format!("{trips:.2}"));
             server.shut_down();
         }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::{Bench, NATIVE, OURS, PING, all_locks, quantile, time};
 use crate::cores::on_core;
 use crate::process::{BASELINE, Server, Worker, baseline};
-use crate::proxy::Proxy;
 use crate::work::{RECONNECT, now, peer};
 
 /// The times of many pairs, in nanoseconds.
@@ -98,10 +97,10 @@ impl Bench {
     /// Counts round trips behind a proxy whose delay is far longer than all other work.
     pub fn round_trips(&mut self) {
         let delay = Duration::from_millis(25);
-        let proxy = Proxy::start(&self.server, delay);
+        let url = self.server.distant_url(delay);
         self.server.settle();
         for who in with_reconnect(NATIVE) {
-            let mut lock = peer(who, &proxy.url, &format!("far-{who}"));
+            let mut lock = peer(who, &url, &format!("far-{who}"));
             let (mut acquire, mut pair) = (Vec::new(), Vec::new());
             for _ in 0..self.pick(7, 3) {
                 let begin = now();
@@ -109,7 +108,7 @@ impl Bench {
                 acquire.push(now() - begin);
                 lock.release();
                 pair.push(now() - begin);
-                // The proxy delays one write after the other, and the release may still be in it.
+                // The release may still be under way, and must not delay the next acquire.
                 sleep(2 * delay);
             }
             let [acquire, pair] = [acquire, pair]

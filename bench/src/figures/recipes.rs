@@ -1,14 +1,12 @@
 //! Semaphores, watchers of a leader, and the list of all locks.
-use std::io::Write;
 use std::sync::mpsc::channel;
-use std::thread::{sleep, spawn};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 
 use super::{Bench, quantile, side_by_side, time};
-use crate::process::{Server, url_of};
-use crate::relay;
+use crate::process::Server;
 use crate::work::now;
 
 const LONG: Duration = Duration::from_secs(60);
@@ -19,24 +17,6 @@ fn client(url: &str) -> Client {
 
 fn permit(url: &str, name: &str, permits: u32) -> Lock {
     client(url).semaphore(name, permits, LockOptions::new()).unwrap()
-}
-
-/// The URL of a relay at which each byte of a client is `delay` on its way. `Proxy` delays one write after the other,
-/// and so counts two round trips for joins that are under way together.
-fn far_away(server: &Server, delay: Duration) -> String {
-    url_of(relay::listen("127.0.0.1", server.port, move |client, server| {
-        let ((sent, on_the_way), mut end) = (channel(), server.try_clone().unwrap());
-        relay::forward(&server, &client, |data, to| to.write_all(data));
-        relay::forward(&client, &server, move |data, _| {
-            sent.send((Instant::now() + delay, data.to_vec())).map_err(std::io::Error::other)
-        });
-        spawn(move || {
-            on_the_way.iter().try_for_each(|(arrival, data)| {
-                sleep(arrival.saturating_duration_since(Instant::now()));
-                end.write_all(&data)
-            })
-        });
-    }))
 }
 
 fn connections_so_far(server: &Server) -> u64 {
@@ -61,7 +41,7 @@ impl Bench {
         let delay = Duration::from_millis(40);
         let others: Vec<_> = (0..7).map(|_| permit(&self.server.url, "far", 8)).collect();
         others.iter().for_each(|other| other.acquire(Wait::Forever).unwrap());
-        let far = permit(&far_away(&self.server, delay), "far", 8);
+        let far = permit(&self.server.distant_url(delay), "far", 8);
         let acquire = |_| {
             let begin = now();
             far.acquire(Wait::Forever).unwrap();

@@ -7,7 +7,6 @@ use redis::Connection;
 
 use super::{Bench, OURS, quantile, side_by_side, time};
 use crate::dice::Dice;
-use crate::proxy::distant_url;
 use crate::work::now;
 
 const CLIENTS: usize = 8;
@@ -95,7 +94,7 @@ impl Bench {
     /// Returns the waits in nanoseconds, and the mean number of holders.
     fn under_load(&self, subject: Subject, load: Load) -> (Vec<u64>, f64) {
         let (url, stem, mut options) =
-            (distant_url(&self.server, load.round_trip), now(), ClientOptions::new());
+            (self.server.distant_url(load.round_trip), now(), ClientOptions::new());
         options.shared_connection(subject == Subject::Ours { shares: true });
         let clients = [(); CLIENTS].map(|()| Client::new(&url, options.clone()).unwrap());
         let resumes_at = Instant::now() + load.stall;
