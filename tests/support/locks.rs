@@ -120,11 +120,11 @@ const TOGETHER: Duration = Duration::from_millis(150);
 /// The first lock is acquired, and the others wait for it, one after the other. They must be served
 /// in this order.
 pub fn come_in_order(url: &str, locks: &[Lock]) {
-    come_in_order_by(locks, || census(url, locks[0].name()).1);
+    come_in_order_by(locks, || census(url, locks[0].name()).1, || {});
 }
 
-/// Does the same as [`come_in_order`], with another way to count the waiters.
-pub fn come_in_order_by(locks: &[Lock], waiting: impl Fn() -> usize) {
+/// Does the same as [`come_in_order`], with another way to count the waiters. Each of them calls `work` while it holds.
+pub fn come_in_order_by(locks: &[Lock], waiting: impl Fn() -> usize, work: impl Fn() + Sync) {
     if !has(Feature::Resp3) {
         // The first join of a new client would be counted, but gives it no place.
         for lock in locks {
@@ -136,13 +136,14 @@ pub fn come_in_order_by(locks: &[Lock], waiting: impl Fn() -> usize) {
     locks[0].acquire(Wait::For(LONG)).unwrap();
     std::thread::scope(|scope| {
         for (number, lock) in locks.iter().enumerate().skip(1) {
-            let served = &served;
+            let (served, work) = (&served, &work);
             let (sender, start) = channel();
             let is_counted = || waiting() == number;
             spawn_waiter(scope, is_counted, move || {
                 sender.send(Instant::now()).unwrap();
                 lock.acquire(Wait::For(LONG)).unwrap();
                 served.lock().unwrap().push(number);
+                work();
                 lock.release().unwrap();
             });
             begun.push(start.recv().unwrap());
