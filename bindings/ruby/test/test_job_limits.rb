@@ -58,7 +58,7 @@ class JobLimitsTest < PortalockTest
   def test_a_wrong_option_is_refused_when_the_class_loads
     wrong = [{ duration: 5 }, { key: Object.new }, { group: Object.new }, { to: 0 }, { to: "2" },
              { session_timeout: "long" }, { timeout: -1 }, { permits: 2 }, { take: 2 }, { to: 2, shared: true },
-             { on_overrun: :kill }]
+             { on_overrun: :kill }, { reload: "no" }]
     wrong.each do |options|
       assert_raises(ArgumentError, options.inspect) { active(:test, **options) }
       assert_raises(ArgumentError, options.inspect) { plain(**options) }

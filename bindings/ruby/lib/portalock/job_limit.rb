@@ -51,12 +51,16 @@ module Portalock
     #   if it finishes, or +:interrupt+ it with {Overrun} and retry it
     # @param delay [Numeric] after how many seconds a job is due that is enqueued again and not parked, plus up to a
     #   quarter
+    # @param reload [Boolean] false leaves the records among an Active Job's arguments as they were looked up before the
+    #   grant. That applies to the job even if its other limits do not say so
     # @param options [Hash] those of {Client#lock}. After the +timeout+, a job that waits is enqueued again
     # @raise [ArgumentError]
-    def initialize(to: 1, key: nil, group: nil, on_conflict: :enqueue, on_overrun: :retry, delay: 5, **options)
+    def initialize(to: 1, key: nil, group: nil, on_conflict: :enqueue, on_overrun: :retry, delay: 5, reload: true,
+                   **options)
       raise ArgumentError, "on_conflict must be one of #{CONFLICTS}" unless CONFLICTS.include?(on_conflict)
       raise ArgumentError, "on_overrun must be one of #{OVERRUNS}" unless OVERRUNS.include?(on_overrun)
       raise ArgumentError, "delay must be above 0" unless delay.to_f.positive?
+      raise ArgumentError, "reload must be true or false" unless [true, false].include?(reload)
 
       @to = to
       @key = key
@@ -64,9 +68,13 @@ module Portalock
       @on_conflict = on_conflict
       @on_overrun = on_overrun
       @delay = delay.to_f
+      @reload = reload
       @options = options
       check
     end
+
+    # @api private
+    def reload? = @reload
 
     # @return [JobPlace] what this job needs
     # @api private

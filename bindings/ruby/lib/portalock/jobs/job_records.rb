@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require_relative "opaque"
+require_relative "record_look_up"
 
 module Portalock
   # The records that Active Job has looked up for the arguments of a job. That happens before the job has its lock, so
@@ -11,9 +12,7 @@ module Portalock
 
     UNSAVED = "a record among the arguments has unsaved changes, so it is not reloaded after the grant, and may be " \
               "stale. Load it again in perform"
-    # A record's global id, and the changes that its own callbacks have made at the look-up, such as defaults.
-    LookUp = Struct.new(:id, :changes)
-    private_constant :UNSAVED, :LookUp
+    private_constant :UNSAVED
 
     # @param serialized [Array] the arguments as the queue has stored them
     # @param arguments [Array] what Active Job has made of them
@@ -42,7 +41,7 @@ module Portalock
       in [Array, Array] then serialized.zip(value) { |pair| collect(*pair) }
       in [Hash, Hash] then value.each { |key, part| collect(serialized[key.to_s], part) }
       in [Hash, ::ActiveRecord::Base] if (id = serialized["_aj_globalid"])
-        @look_ups[value] = LookUp.new(id, value.changes_to_save.deep_dup)
+        @look_ups[value] = RecordLookUp.new(value, id)
       else nil
       end
     end
@@ -50,17 +49,7 @@ module Portalock
     def refresh(record)
       return record.tap { JobLimit.warn_of(@job_class, UNSAVED) } if record.frozen? || !saved?(record)
 
-      id = ::GlobalID.parse(@look_ups[record].id)
-      plainly_located?(id) ? record.reload : ::GlobalID::Locator.locate(id) || record
-    rescue ::ActiveRecord::RecordNotFound
-      record # The job runs with the copy that it has, as it would without a limit.
-    end
-
-    # An application's own locator may choose a shard, or preload. A reload would do neither.
-    def plainly_located?(id)
-      registry = ::GlobalID::Locator
-      locator = registry.send(:locator_for, id) if registry.respond_to?(:locator_for, true)
-      locator.instance_of?(registry::UnscopedLocator)
+      @look_ups[record].repeat
     end
 
     # A reload also drops the associated records, and so their changes.

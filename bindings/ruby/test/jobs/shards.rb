@@ -1,0 +1,93 @@
+# frozen_string_literal: true
+
+# An application with two shards that each have an account 1, and with one more database that has no shards.
+
+require "fileutils"
+require "logger"
+require "rails"
+require "active_record/railtie"
+require "yaml"
+
+FileUtils.mkdir_p("config")
+databases = %w[primary two common].to_h { |name| [name, { "adapter" => "sqlite3", "database" => "#{name}.sqlite3" }] }
+File.write("config/database.yml", { Rails.env.to_str => databases }.to_yaml)
+require_relative "host"
+
+# Before Rails 7.1, only this setting lets a part of the models switch its shard.
+settings = [ActiveRecord, ActiveRecord::Base].find { _1.respond_to?(:legacy_connection_handling) }
+settings&.legacy_connection_handling = false
+
+# The models that have shards.
+class Sharded < ActiveRecord::Base
+  self.abstract_class = true
+  connects_to shards: { default: { writing: :primary }, two: { writing: :two } }
+end
+
+# The models that have none.
+class Common < ActiveRecord::Base
+  self.abstract_class = true
+  connects_to database: { writing: :common }
+end
+
+def on(shard, models = ActiveRecord::Base, &) = models.connected_to(role: :writing, shard:, &)
+
+# The argument of the jobs.
+class Account < Sharded
+  def total = (@total ||= balance)
+
+  def reload(...)
+    @total = nil
+    super
+  end
+end
+
+# Chooses its shard by itself.
+class FindingAccount < Account
+  def self.find(...) = on(:two) { super }
+end
+
+# Needs the database without shards for each look-up.
+class RatedAccount < Account
+  after_find { Common.connection.select_value("SELECT 1") }
+end
+
+# Has a tenant's scope, and no tenant is set yet. Rails 7 can apply such a scope to a reload.
+class ScopedAccount < Account
+  default_scope(-> { raise "no tenant" }, **(ActiveRecord::VERSION::MAJOR < 7 ? {} : { all_queries: true }))
+end
+
+%i[default two].each { |shard| on(shard) { Account.connection.create_table(:accounts) { _1.integer(:balance) } } }
+
+# Returns the balance of the account that its key has memoized. The key also stands for the previous holder, which adds
+# 1 to both accounts between the look-up and the grant.
+class ReadingJob < ActiveJob::Base
+  class_attribute :look_up, :around_grant
+  portalock_limit key: lambda { |account|
+    @account = account.tap(&:total)
+    %i[default two].each { |shard| on(shard) { Account.update_all("balance = balance + 1") } }
+  }
+  around_perform(prepend: true) { |_, work| around_grant ? on(around_grant, &work) : work.call }
+
+  def perform(account) = account.equal?(@account) && Marshal.dump(account) && account.total
+
+  private
+
+  def deserialize_arguments(serialized) = on(*look_up) { super }
+end
+
+# One of its limits asks for the arguments as they are.
+class UnreloadedJob < ReadingJob
+  portalock_limit group: "other", reload: false
+end
+
+# The balances are 100 and 5000 at the look-up.
+def seen(model, look_up:, around_grant: nil, job: ReadingJob)
+  { default: 100, two: 5000 }.each do |shard, balance|
+    on(shard) { Account.tap(&:delete_all).create!(id: 1, balance:) }
+  end
+  job.look_up = look_up
+  job.around_grant = around_grant
+  ActiveJob::Base.execute(job.new(model.unscoped { model.new(id: 1) }).serialize)
+end
+
+serve
