@@ -74,6 +74,21 @@ class JobMiddlewareTest < JobsCase
     io&.close
   end
 
+  def test_a_thread_local_that_did_not_exist_has_its_default_again
+    io = ruby(<<~RUBY)
+      require "logger"
+      require "portalock/jobs/thread_locals"
+      require "active_support/all"
+      Object.thread_mattr_accessor(:audits, default: true)
+      read = ->(&work) { Thread.new { work&.call || Object.audits }.value }
+      restored = read.call { Portalock::ThreadLocals.new.tap { Object.audits = false }.restore && nil }
+      p restored == read.call
+    RUBY
+    assert_equal "true\n", io.readlines.last
+  ensure
+    io&.close
+  end
+
   { "Middleware::Metrics" => [%w[fine], []], "Object" => [%w[fine], %w[success]], nil => [%w[broken], []] }
     .each do |listed, (metrics, outcomes)|
     define_method(:"test_a_parked_job_returns_only_through_#{listed&.tr(":", "_") || "nothing"}") do

@@ -42,6 +42,12 @@ class JobRecordsTest < JobsCase
     assert_equal "true", in_child("seen_with_own_locator == [7, 'located'] or exit!(1)")
   end
 
+  def test_a_grant_clears_the_local_copy_of_the_cache_unless_that_is_the_only_copy
+    { "redis_cache_store, url: ENV['REDIS_URL']" => "new", "null_store" => "old" }.each do |store, seen|
+      assert_equal "true", in_child("cached_under_lock(:#{store}) == '#{seen}' or exit!(1)"), store
+    end
+  end
+
   def test_the_query_cache_is_cleared_without_rails_too
     io = ruby(<<~RUBY, server.url)
       require "logger"

@@ -94,6 +94,16 @@ def seen_with_own_locator
   seen_by_job
 end
 
+# Returns what a request reads under a lock, if another request has changed the cache since its own write.
+def cached_under_lock(...)
+  Rails.cache = ActiveSupport::Cache.lookup_store(...)
+  Rails.cache.with_local_cache do
+    Rails.cache.write("report", "old")
+    Thread.new { Rails.cache.write("report", "new") }.join
+    Portalock.synchronize("report") { Rails.cache.read("report") }
+  end
+end
+
 # Hangs in a transaction.
 class HangingJob < ActiveJob::Base
   portalock_limit hold_at_most: 0.5, on_overrun: :interrupt

@@ -12,7 +12,8 @@ module Portalock
     def restore
       read.each do |store, values|
         saved = @saved.fetch(store)
-        (values.keys | saved.keys).each { |key| write(store, key, saved[key]) unless values[key].equal?(saved[key]) }
+        (values.keys - saved.keys).each { |key| delete(store, key) }
+        saved.each { |key, value| write(store, key, value) unless values.key?(key) && values[key].equal?(value) }
       end
     end
 
@@ -36,13 +37,17 @@ module Portalock
       end
     end
 
+    # In Ruby's own stores, nil removes a value. For Rails, nil is a value, and hides the attribute's default.
+    def delete(store, key) = store == :rails_attributes ? rails_state.delete(key) : write(store, key, nil)
+
     # From Rails 7 on, the values of +thread_mattr_accessor+ are in the execution state. Its other entries have to stay:
     # through them Rails finds what to reset after the job.
-    def rails_attributes
+    def rails_attributes = rails_state.select { |key, _| key.to_s.start_with?("attr_") }
+
+    def rails_state
       return {} unless Fiber.method_defined?(:active_support_execution_state)
 
-      state = Thread.current.active_support_execution_state || Fiber.current.active_support_execution_state
-      state.to_h.select { |key, _| key.to_s.start_with?("attr_") }
+      Thread.current.active_support_execution_state || Fiber.current.active_support_execution_state || {}
     end
   end
 end
