@@ -1,5 +1,6 @@
 # frozen_string_literal: true
 
+require "json"
 require_relative "jobs/case"
 
 # Jobs that are interrupted or retried keep their turns, and are not lost.
@@ -29,6 +30,62 @@ class JobTurnsTest < JobsCase
     await_parked(1)
     assert_empty lines("ends", 2)
     KINDS.each { |kind| refute client.lock("Nightly#{kind}(#{name})").try_acquire }
+  end
+
+  def test_an_interrupted_job_keeps_its_period_from_duplicates_until_an_operator_evicts_it
+    %w[a b].each { |queue| worker(queue, OUTCOMES: true) }
+    enqueue("Nightly", "a", 1)
+    await("begins", 1)
+    shut_down("a")
+    open_all
+    enqueue("Nightly", "b", 2)
+    await("success", 2)
+    assert_empty lines("begins", 2)
+    worker("a", OUTCOMES: true)
+    await("success", 1, times: 2)
+    await("ends", 1)
+    KINDS.each { |kind| client.evict("Nightly#{kind}(#{name})") }
+    eventually("no lock") { client.list.empty? }
+    enqueue("Nightly", "b", 3)
+    await("ends", 3)
+  end
+
+  def test_a_retry_of_another_job_neither_takes_the_period_of_an_interrupted_one_nor_is_lost
+    %w[a b].each { |queue| worker(queue) }
+    push("NightlyPlainJob", 1)
+    await_starts(1, "PlainJob")
+    shut_down("a")
+    open_all
+    retried = { class: "NightlyPlainJob", args: [name, "PlainJob-2"], queue: own("b"), jid: "2", retry_count: 0 }
+    server.run("LPUSH", "queue:#{own("b")}", JSON.generate(retried))
+    eventually("a second try") { lines("fetched", 2).size > 1 }
+    worker("a")
+    eventually("the parked retry") { server.run("ZRANGE", "schedule", 0, -1).grep(/Job-2.*portalock_line/).any? }
+    eventually("the end") { lines("ends", 1).any? }
+    assert_empty lines("begins", 2)
+  end
+
+  def test_an_interrupted_job_that_another_one_runs_inline_ends_with_its_new_id
+    worker("a")
+    KINDS.each { |kind| application.run("enqueue(*#{["NightlyNestingPlainJob", own("a"), name, "#{kind}-1"]})") }
+    await("begins", 1)
+    shut_down("a")
+    open_all
+    worker("a")
+    await("ends", 1)
+  end
+
+  def test_a_continuation_keeps_its_period_from_a_duplicate
+    %w[a b].each { |queue| worker(queue, OUTCOMES: true) }
+    push("ContinuingNightlyRailsJob", 1)
+    await_starts(1)
+    shut_down("a")
+    open_all
+    application.run("enqueue(*#{["ContinuingNightlyRailsJob", own("b"), name, "RailsJob-2"]})")
+    eventually("the duplicate") { lines("success", 2).any? }
+    worker("a")
+    eventually("the end") { lines("ends", 1).any? }
+    assert_empty lines("begins", 2)
   end
 
   def test_a_job_that_has_started_is_not_discarded_for_a_newer_one
@@ -85,7 +142,8 @@ class JobTurnsTest < JobsCase
     eventually("the end") { lines("ends", 1).any? }
   end
 
-  { "RetryingRailsJob" => [1, 0, 2], "YieldingRailsJob" => [1, 2, 0] }.each do |job, order|
+  { "RetryingRailsJob" => [1, 0, 2], "YieldingRailsJob" => [1, 2, 0],
+    "RescuingRailsJob" => [1, 2, 0] }.each do |job, order|
     define_method(:"test_the_second_run_of_a_#{job}_comes_in_the_order_#{order.join}") do
       worker("a", THREADS: 2)
       holder = client.lock("#{job}(#{name})").acquire

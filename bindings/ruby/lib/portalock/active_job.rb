@@ -33,8 +33,8 @@ module Portalock
     # @return [Lock, nil] the lock or permit under which the job runs
     attr_reader :portalock
 
-    # +retry_on+ and continuations call this while they handle an error. A job that calls it without one makes room for
-    # others, and would starve them if it kept its turn.
+    # +retry_on+ and continuations call this while they handle an error. A job that calls it without an error makes room
+    # for other jobs, and would starve them if it kept its turn.
     # @api private
     def retry_job(...)
       error = $! # rubocop:disable Style/SpecialGlobalVars
@@ -46,19 +46,19 @@ module Portalock
 
     # Only jobs from a queue come this way, so the records of +perform_now+ stay as its caller has them.
     def deserialize_arguments(serialized)
-      return super if portalock_job_limits.empty?
+      return super if portalock_job_limits.empty? || !portalock_job_limits.all?(&:reload?)
 
       super.tap { |made| @portalock_records = JobRecords.new(self.class, serialized, made) }
     end
 
-    def perform_within_portalock_limit
+    def perform_within_portalock_limit(&work)
       @portalock_execution = ActiveJobExecution.new(self)
       places = JobLimit.places(portalock_job_limits, self, arguments)
       JobRun.new(@portalock_execution, places).run do |lock|
         @portalock = lock
         # With more places, other jobs write at any time, and a reload would not help.
         @portalock_records&.reload(arguments) if places.any? { |place| place.to == 1 }
-        yield
+        @portalock_execution.under_lock(&work)
       end
     end
   end
@@ -73,6 +73,7 @@ module Portalock
       # A new job of Active Job would forget how often Sidekiq has tried this one.
       @sidekiq = SidekiqExecution.wrapping(job.job_id) if defined?(SidekiqExecution)
       @interrupted = false
+      @under_lock = false
     end
 
     def id = @job.job_id
@@ -93,11 +94,26 @@ module Portalock
 
     def started_before? = (!awaited? && @job.executions > 1) || @sidekiq&.started_before?
 
-    def interrupted?(error) = @interrupted || @sidekiq&.interrupted?(error)
+    # A shutdown of Sidekiq also interrupts a job that another one runs with +perform_now+.
+    def interrupted?(error) = @interrupted || (defined?(Parking) && Parking.interruption?(error))
 
-    # Records that Active Job enqueues the job again after this error.
+    def keeps_id? = @interrupted || @sidekiq&.keeps_id?
+
+    # Yields for the callbacks and the work of the job.
+    def under_lock
+      @under_lock = true
+      yield
+    ensure
+      @under_lock = false
+    end
+
+    # Records that Active Job enqueues the job again after this error. +retry_on+ does that after the release, when the
+    # next job has been called. A job that does it under its lock goes to the back of the line. With its old turn it
+    # would call itself, and starve the other jobs.
     def retrying(error)
       @interrupted = defined?(::ActiveJob::Continuation) && error.is_a?(::ActiveJob::Continuation::Interrupt)
+      return if @under_lock && !@interrupted
+
       parking&.expect_heir(at_once: @interrupted && @job.queue_adapter.stopping?)
     end
 

@@ -110,6 +110,9 @@ module Portalock
 
     def interrupted?(error) = Parking.interruption?(error)
 
+    # +perform_inline+ sets no +enqueued_at+. Its caller is resumed instead, and makes a job with a new id.
+    def keeps_id? = @payload&.key?("enqueued_at")
+
     def wraps?(job_id) = @payload["args"].first.then { |data| data.is_a?(Hash) && data["job_id"] == job_id }
 
     # The payload keeps its id and its count of retries.

@@ -123,6 +123,17 @@ class YieldingRailsJob < SingleRailsJob
   def perform(key, id) = File.exist?("#{id}-fails") ? File.delete("#{id}-fails") && retry_job(wait: 3600) : super
 end
 
+# Enqueues itself again once, while it handles an error under its lock.
+class RescuingRailsJob < SingleRailsJob
+  def perform(key, id)
+    super
+  rescue Failure
+    retry_job(wait: 3600)
+  end
+
+  def fail_once(id) = File.delete("#{id}-fails") && super
+end
+
 # Has the limit of another class, and is gone after a deployment.
 class RemovedPlainJob < PlainJob
   portalock_limit(key: KEY, group: "SinglePlainJob")
@@ -131,6 +142,13 @@ end
 # Runs a job with a limit in its own thread.
 class NestingPlainJob < PlainJob
   def perform(key, id) = SinglePlainJob.set(queue: ENV.fetch("QUEUE")).perform_inline(key, "#{id}0")
+end
+
+# Runs a nightly job in its own thread. That job gets a new id each time.
+class NightlyNestingPlainJob < PlainJob
+  def perform(key, id)
+    id.start_with?("Rails") ? NightlyRailsJob.perform_now(key, id) : NightlyPlainJob.perform_inline(key, id)
+  end
 end
 
 # Holds the places of many keys on one connection, as a worker with that many threads would.

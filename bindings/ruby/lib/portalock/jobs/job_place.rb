@@ -10,9 +10,12 @@ module Portalock
     PATIENCE = 5
     # The end of the label by which others know the job that has a place.
     JOB = /\bjob (\S+)\z/
-    private_constant :PATIENCE, :JOB
+    private_constant :JOB
 
     attr_reader :limit, :name, :to
+
+    # @return [String, nil] the id of the job that this holder runs
+    def self.job_id(holder) = holder.label&.slice(JOB, 1)
 
     def initialize(limit, name, to, **options)
       @limit = limit
@@ -34,6 +37,9 @@ module Portalock
     # @return [Boolean] whether its period lets a job run once. The period of a limit that drops no jobs is a rate
     def once_per_period? = discards? && period.positive?
 
+    # @return [Boolean] whether an interrupted job keeps the rest of its period. See {KeptPeriod}
+    def keeps_period? = once_per_period? && to == 1 && !shared?
+
     # @return [Numeric, nil] after how many seconds its job has to be interrupted
     def interrupts_after = (@options[:hold_at_most]&.to_f&.nonzero? if limit.on_overrun == :interrupt)
 
@@ -47,9 +53,13 @@ module Portalock
       client.lock(shared? ? name : Maker.place(name, to), **options)
     end
 
+    # @return [Array<Holder>]
+    # @raise [Error] the server or a member does not tell
+    def probe(client, seconds) = Holder.of_places(client.pointer, name, to, seconds)
+
     # @return [Array<Holder>] nobody if the server or a member does not tell
     def holders(client)
-      Holder.of_places(client.pointer, name, to, 1)
+      probe(client, 1)
     rescue Error
       []
     end
@@ -67,7 +77,7 @@ module Portalock
 
     # @return [Boolean] whether these holders are known to be other jobs, and have all places
     def taken_by_others?(holders, job)
-      holders.size >= to && holders.all? { |holder| ![nil, job.id].include?(holder.label&.slice(JOB, 1)) }
+      holders.size >= to && holders.all? { |holder| ![nil, job.id].include?(JobPlace.job_id(holder)) }
     end
 
     private

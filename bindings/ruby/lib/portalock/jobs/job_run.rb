@@ -3,6 +3,7 @@
 require_relative "../job_limit"
 require_relative "job_locks"
 require_relative "job_tests"
+require_relative "kept_period"
 require_relative "overrun"
 
 module Portalock
@@ -14,6 +15,7 @@ module Portalock
   # - +tested?+: its queue is one for tests.
   # - +started_before?+: it is retried or resumed.
   # - +interrupted?+: it has ended, with the given error or without one, to be resumed later.
+  # - +keeps_id?+: it has the same id when it is resumed.
   # @api private
   class JobRun
     # Why a job cannot have a place. It is no StandardError, because it passes through the job's other locks.
@@ -29,9 +31,12 @@ module Portalock
       def awaited_place = (place if place.waits?)
     end
 
+    # The place is free, but an interrupted job has kept its period.
+    class KeptConflict < Conflict; end
+
     # For how many seconds a job waits that was called from its line. The job before it may be about to release.
     CALLED_WAIT = 0.5
-    private_constant :Conflict, :CALLED_WAIT
+    private_constant :Conflict, :KeptConflict, :CALLED_WAIT
 
     # @param places [Array<JobPlace>]
     def initialize(job, places)
@@ -42,6 +47,7 @@ module Portalock
       @around = @tested || job.at_once? ? running : {}
       # The monotonic times at which the job is interrupted, by its places.
       @deadlines = {}
+      @kept_periods = {}
     end
 
     # Yields the lock under which the job runs, unless it is put off or discarded.
@@ -51,7 +57,7 @@ module Portalock
       first = called_for || @places.find(&:waits?)
       while (conflict = attempt(first, &block))
         first = conflict.awaited_place
-        return if settled?(conflict)
+        return if conflict.is_a?(KeptConflict) ? give_way(conflict.place, conflict.error) : settled?(conflict)
       end
     end
 
@@ -70,6 +76,7 @@ module Portalock
     def attempt(first, &block)
       @first = first
       @deadlines.clear
+      @kept_periods.clear
       hold([*first] | @places.sort_by(&:to), {}, &block)
       nil
     rescue Conflict => e
@@ -83,16 +90,32 @@ module Portalock
 
       within(place) do |lock|
         @deadlines[place] = place.interrupts_after&.+(now)
+        check_kept_period(place) if place.keeps_period? && !@tested
         hold(others, locks.merge(place.name => lock), &block)
       rescue Exception => e # rubocop:disable Lint/RescueException
         raise
       ensure
-        lock.waive_period if period_unused?(place, e)
+        settle_period(place, lock, e)
       end
     end
 
     # A job that has not run, or not to its end, would otherwise have to wait for its own period.
-    def period_unused?(place, error) = error.is_a?(Conflict) || (place.once_per_period? && @job.interrupted?(error))
+    def settle_period(place, lock, error)
+      if error.is_a?(Conflict)
+        lock.waive_period
+      elsif place.once_per_period? && @job.interrupted?(error)
+        lock.waive_period
+        @kept_periods[place]&.store if @job.keeps_id? && lock.held?
+      end
+    end
+
+    def check_kept_period(place)
+      @kept_periods[place] = KeptPeriod.new(client, place, @job)
+      obstacle = @kept_periods[place].obstacle
+      raise KeptConflict.new(place, obstacle) if obstacle
+    rescue Error => e
+      raise Conflict.new(place, e)
+    end
 
     # Errors of the job itself are raised, also those of its other locks.
     def within(place)
@@ -119,6 +142,7 @@ module Portalock
     def start(locks)
       before = running
       Thread.current[:portalock_job_locks] = before.merge(locks)
+      @kept_periods.each_value(&:remove)
       own = @places.map { |place| locks.fetch(place.name) }
       lock = own.one? ? own.first : JobLocks.new(own)
       work = -> { until_deadline { yield lock } }
@@ -140,6 +164,14 @@ module Portalock
       return false if place.waits? && place != @first
 
       place.discards? || @tested ? settled_by_holders?(place, error) : put_off(place, error)
+    end
+
+    # Like {#settled?}. The job is not parked, because its line would see a free place, and would call it again at once.
+    def give_way(place, error)
+      return discard(error) unless @job.started_before?
+
+      @job.parking&.leave
+      put_off(place, error, parks: false)
     end
 
     def settled_by_holders?(place, error)
@@ -164,10 +196,10 @@ module Portalock
       false
     end
 
-    def put_off(place, error)
+    def put_off(place, error, parks: true)
       log_put_off(error)
       seconds = place.limit.delay * rand(1..1.25)
-      if @job.parking&.park(place, error) || enqueue(seconds)
+      if (parks && @job.parking&.park(place, error)) || enqueue(seconds)
         @job.exit_unfinished
         return true
       end

@@ -1,0 +1,68 @@
+# frozen_string_literal: true
+
+module Portalock
+  # The rest of an interrupted job's period. A period keeps every job out of its lock, even the job that has begun it.
+  # So an interrupted job gives its period back, and stores the rest at a second lock, which keeps only the other jobs
+  # out. A job uses that lock only while it holds the first one, so nobody can start in between.
+  # @api private
+  class KeptPeriod
+    # @param place [JobPlace] the place that the job has just been granted
+    def initialize(client, place, job)
+      @client = client
+      @place = place
+      @job = job
+      @ends = now + place.period
+      @is_own = false
+    end
+
+    # @return [Locked, nil] why the job must not run, if another job has kept a period
+    # @raise [Error] the server does not tell now, and a later try may succeed
+    def obstacle
+      holder = second_place.probe(@client, JobPlace::PATIENCE).first or return
+      @is_own = JobPlace.job_id(holder) == @job.id
+      return if @is_own
+
+      Locked.new("#{second_place.name.inspect} keeps the period of an interrupted job: #{holder.label}")
+    rescue Error => e
+      raise if e.retryable?
+
+      warn_of("cannot be read", e)
+    end
+
+    # Removes the job's own period from the second lock. The job has a new one at the first lock, and an operator who
+    # evicts that expects the next job to run.
+    def remove
+      @client.evict(second_place.name) if @is_own
+    rescue Error => e
+      warn_of("stays at #{second_place.name.inspect} until its end", e)
+    end
+
+    # Stores the rest of the period. This does not wait long, because the worker may be shutting down.
+    def store
+      rest = @ends - now
+      return unless rest.positive?
+
+      lock = second_place(rest).lock(@client, @job, 1)
+      lock.acquire.release
+    rescue Error => e
+      warn_of("cannot be kept, so another job may run in it", e)
+    ensure
+      lock&.close
+    end
+
+    private
+
+    def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+
+    # No work runs under this lock, so it needs neither a token nor a reservation.
+    def second_place(period = 0)
+      options = { hold_at_least: period, linger: false, fencing: false, reconnect: false }
+      JobPlace.new(@place.limit, "#{@place.name}-interrupted", 1, **options)
+    end
+
+    def warn_of(text, error)
+      Log.write(:warn, "the period of an interrupted job #{text}: #{error.message}", :kept_period)
+      nil
+    end
+  end
+end
