@@ -1343,6 +1343,17 @@ pl_hold pl_lock_latest_hold(const struct pl_lock *lock);
 bool pl_hold_is_held(const struct pl_lock *lock, pl_hold hold);
 
 /**
+ * Returns whether this hold was lost because it reached `hold_at_most`. `PL_LOSS_EVICTED` does not tell, because it also stands
+ * for an operator's eviction. Call this after a callback, an event or `PL_LOST` has reported the loss. Sends nothing, and is
+ * thread-safe.
+ *
+ * The answer stays after the release, and after further acquires: the object remembers the latest 64 such holds. It is `false`
+ * for any other number, for `NULL`, and for a lock that a parent of this process made.
+ */
+bool pl_hold_reached_limit(const struct pl_lock *lock,
+                           pl_hold hold);
+
+/**
  * Like `pl_lock_check`, for this hold only.
  */
 pl_status pl_hold_check(struct pl_lock *lock, pl_hold hold, struct pl_error **error);

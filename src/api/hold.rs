@@ -78,6 +78,11 @@ impl<'a> Hold<'a> {
         self.lock.is_held() && self.is_latest()
     }
 
+    /// Whether this hold was lost at `hold_at_most`. Not for a lock that a forked child has inherited, because it locks a mutex.
+    pub(crate) fn has_reached_limit(&self) -> bool {
+        self.lock.handle().has_reached_limit(self.id)
+    }
+
     /// Like [`Lock::certain_for`], for this hold.
     pub fn certain_for(&self) -> Option<Duration> {
         self.lock.certain_for().filter(|_| self.is_latest())

@@ -66,6 +66,19 @@ pub extern "C" fn pl_hold_is_held(lock: *const pl_lock, hold: pl_hold) -> bool {
     })
 }
 
+/// Returns whether this hold was lost because it reached `hold_at_most`. `PL_LOSS_EVICTED` does not tell, because it also stands
+/// for an operator's eviction. Call this after a callback, an event or `PL_LOST` has reported the loss. Sends nothing, and is
+/// thread-safe.
+///
+/// The answer stays after the release, and after further acquires: the object remembers the latest 64 such holds. It is `false`
+/// for any other number, for `NULL`, and for a lock that a parent of this process made.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_hold_reached_limit(lock: *const pl_lock, hold: pl_hold) -> bool {
+    shield(false, || {
+        ours(lock).is_ok_and(|handle| Hold::from_raw(&handle.lock, hold).has_reached_limit())
+    })
+}
+
 /// Like `pl_lock_check`, for this hold only.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_hold_check(

@@ -270,6 +270,7 @@ static void use_hold(uint64_t *dice)
     if (below(dice, 2))
         ONE_OF(ACQUIRE, pl_hold_acquire(lock, (pl_mode)below(dice, 3), soon(dice), &hold, &error));
     CHECK(!pl_hold_is_held(lock, 0));
+    CHECK(!pl_hold_reached_limit(lock, hold)); /* No limit here is shorter than an hour. */
     ONE_OF(RELEASE, pl_hold_fencing_token(lock, hold, &token, &error));
     ONE_OF(RELEASE | MAY(PL_TIMEOUT), pl_hold_check(lock, hold, &error));
     ONE_OF(RELEASE | MAY(PL_TIMEOUT), pl_hold_verify(lock, hold, soon(dice), &error));

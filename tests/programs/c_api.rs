@@ -75,6 +75,11 @@ fn closed_standard_streams_do_not_lead_to_the_server() {
 }
 
 #[test]
+fn a_hold_tells_its_time_limit_from_an_eviction() {
+    run_program("tests/c/time_limit.c");
+}
+
+#[test]
 fn memory_locks_need_no_server() {
     let program = Program::compile("tests/c/memory.c", &["-lportalock"]);
     let outcome = program.command().output().unwrap();

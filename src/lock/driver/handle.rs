@@ -1,7 +1,7 @@
 //! What every lock object has for its program, whether it is one lock or a composite: its name and options, its callbacks
 //! and events, the numbers of its holds, and its closing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -57,6 +57,9 @@ struct Reports {
     outlet: Option<Outlet>,
     /// The losses of recent holds. A release that names the hold removes its entry.
     lost_holds: BTreeMap<HoldId, Loss>,
+    /// The recent holds that were lost at `hold_at_most`. They stay after their release, because a program may learn of the loss
+    /// only from that release. `Loss` cannot carry this: a new field would break programs that build or destructure one.
+    expired_holds: BTreeSet<HoldId>,
     /// The kinds of error that a composite's inner locks have reported during the present acquire. Several of them often get the
     /// same error, and the program should be told only once.
     troubles: Vec<Status>,
@@ -211,6 +214,20 @@ impl Handle {
                 }));
             }
         }
+    }
+
+    /// Records that the latest hold ends at `hold_at_most`. Call this before [`lose`](Self::lose), whose callback may ask for it.
+    pub(super) fn note_limit_reached(&self) {
+        let expired_holds = &mut lock(&self.reports).expired_holds;
+        if expired_holds.len() == MAX_LOST_HOLDS {
+            expired_holds.pop_first();
+        }
+        expired_holds.insert(self.latest_hold());
+    }
+
+    /// Whether this hold was lost at `hold_at_most`.
+    pub(crate) fn has_reached_limit(&self, hold: HoldId) -> bool {
+        lock(&self.reports).expired_holds.contains(&hold)
     }
 
     /// Reports the loss of the latest hold.

@@ -302,6 +302,7 @@ impl LockCore {
                 self.alarm.wake();
             }
             Notice::Period(Storage::Invisible) => warn_of_invisible_period(),
+            Notice::Expired => handle.note_limit_reached(),
             Notice::Lost(loss) => {
                 handle.lose(loss);
                 self.wake(inner);
@@ -500,6 +501,7 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
         Notice::Reaped(_)
         | Notice::Renewed(_)
         | Notice::Limited(_)
+        | Notice::Expired
         | Notice::Unheld
         | Notice::Period(_)
         | Notice::Orphaned(..) => {}

@@ -141,6 +141,8 @@ pub enum Notice {
     Released,
     /// The lock is lost.
     Lost(Loss),
+    /// The hold has reached `hold_at_most`. Its `Lost` follows, with the same reason as after an operator's eviction.
+    Expired,
     /// Another connection has to remove this reservation or period. Call `Machine::removed` when that has ended.
     Orphaned(AttemptId, Orphan),
 }

@@ -734,6 +734,7 @@ impl<C: Clone> Machine<C> {
             // holder has only reached `hold_at_most` and is still connected, so it can keep the lock for the default grace.
             HoldTimeouts::Checks { .. } => now.instant + GRACE,
         };
+        self.outbox.notices.push_back(Notice::Expired);
         self.lose_and_stay(limit.loss(), grace_ends, self.lingers_until(now));
     }
 

@@ -165,11 +165,24 @@ impl Composite {
         self.alarm.end();
         let grant = lock(&self.grant).take();
         self.handle.tally.holds_no_more();
+        if let Some(grant) = &grant {
+            self.note_limit_of_parts(grant, &loss);
+        }
         inner.state = State::Lost(loss.clone());
         self.handle.lose(loss);
         let end = Instant::now() + self.handle.options.grace_period();
         for core in grant.iter().flat_map(|grant| &grant.cores) {
             let _ = core.clone().release(None, Release::At(end)).wait();
+        }
+    }
+
+    /// Records that the hold ends at `hold_at_most` if a part has. A loss for another reason does not count, even if the other
+    /// parts have reached the limit since.
+    fn note_limit_of_parts(&self, grant: &Grant, loss: &Loss) {
+        let has_expired =
+            |core: &Arc<LockCore>| core.handle.has_reached_limit(core.handle.latest_hold());
+        if loss.reason == LossReason::Evicted && grant.cores.iter().any(has_expired) {
+            self.handle.note_limit_reached();
         }
     }
 
@@ -208,6 +221,7 @@ impl Composite {
         if outcome.as_ref().is_err_and(|error| error.status() == Status::Lost)
             && let Some(loss) = grant.cores.iter().find_map(loss_of)
         {
+            self.note_limit_of_parts(grant, &loss);
             self.lose(&mut inner, loss);
             self.handle.take_loss(self.handle.latest_hold());
         }
