@@ -68,8 +68,15 @@ fn go_refuses_only_a_library_that_lacks_its_functions() {
 #[test]
 fn ruby_refuses_only_a_library_that_lacks_its_functions() {
     let native = root().join("bindings/ruby/lib/portalock/native.rb");
-    let needed = needed_by(&std::fs::read_to_string(native).unwrap());
+    let native = std::fs::read_to_string(native).unwrap();
+    let required: Vec<_> = native.lines().filter(|line| !line.contains("optional :pl_")).collect();
+    let needed = needed_by(&required.join("\n"));
     assert_only_older_ones_are_refused(needed, || ruby("tests/install/consumer.rb"));
+}
+
+#[test]
+fn ruby_recognises_the_time_limit_with_the_library_of_0_7_0() {
+    assert_eq!(said_with(7, &mut ruby("tests/install/overrun.rb")), "overrun\n");
 }
 
 #[test]

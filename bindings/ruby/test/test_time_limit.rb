@@ -2,6 +2,7 @@
 
 require_relative "helper"
 require "portalock/job_limit"
+require "portalock/jobs/overrun"
 
 # The option hold_at_most. The next holder of an object has the same limit, and may reach it on a slow machine.
 class TimeLimitTest < PortalockTest
@@ -21,6 +22,29 @@ class TimeLimitTest < PortalockTest
       # This would raise NotHeld if the other thread had ended the hold.
       within_limit { lock.release }
     end
+  end
+
+  %i[writer permit set].product(%i[release release_unused]) do |kind, release|
+    define_method("test_the_#{release}_of_a_#{kind}_tells_the_time_limit_without_its_words") do
+      lock = send(kind, hold_at_least: LIMIT).acquire
+      eventually("a loss") { lock.loss }
+      error = assert_raises(Portalock::Lost) { lock.public_send(release) }
+      lock.close
+      assert Portalock::Overrun.reported_by?(error.exception("other words"))
+    end
+  end
+
+  def test_an_overtaken_block_tells_the_time_limit
+    lock = writer
+    hung = hang(lock, :block)
+    within_limit { lock.synchronize { assert Portalock::Overrun.reported_by?(resume(hung)) } }
+  end
+
+  def test_an_eviction_is_not_the_time_limit
+    lock = writer(hold_at_most: 3600).acquire
+    client.evict(lock_name, timeout: LONG)
+    eventually("a loss") { lock.loss }
+    refute Portalock::Overrun.reported_by?(assert_raises(Portalock::Lost) { lock.release })
   end
 
   def test_an_overtaken_block_can_neither_nest_nor_use_the_next_hold
@@ -100,7 +124,7 @@ class TimeLimitTest < PortalockTest
   def writer(**options) = client.lock(lock_name, **OPTIONS, **options)
   def reader(**options) = writer(shared: true, **options)
   def permit(**options) = client.semaphore(lock_name, 2, **OPTIONS, **options).permit
-  def set = client.lock_set([lock_name, "#{lock_name}-2"], **OPTIONS)
+  def set(**options) = client.lock_set([lock_name, "#{lock_name}-2"], **OPTIONS, **options)
 
   # Returns a thread that has got the lock. After {#resume} it yields, and releases twice.
   def hang(lock, form)

@@ -47,8 +47,14 @@ module Portalock
   class Active < Error; end
   # The lock is not held, or it has no fencing token.
   class NotHeld < Error; end
+
   # The lock was held, and was lost before its release.
-  class Lost < Error; end
+  class Lost < Error
+    # @return [Boolean, nil] whether the hold was lost at its +hold_at_most+. Only the error of a release tells
+    # @api private
+    attr_accessor :reached_limit
+  end
+
   # Another thread cancelled the acquire.
   class Cancelled < Error; end
   # An argument is out of range, or the object was closed before.

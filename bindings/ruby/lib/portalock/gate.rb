@@ -27,6 +27,8 @@ module Portalock
       @owed = []
       # The latest turn whose release may have been counted for a lost turn of the same owner.
       @doubted = nil
+      # The number of the latest lost hold that another turn has followed before its release.
+      @lost_hold = 0
     end
 
     # Waits until it is this turn. The caller calls {#leave} unless it keeps the lock.
@@ -204,6 +206,7 @@ module Portalock
 
     def note_loss(lost, following)
       @limit&.overtake(lost)
+      @lost_hold = Native.pl_lock_latest_hold(@inbox.handle.pointer_or_null)
       former[lost.owner] = :lost
       # The question also makes a permit or a set notice the loss of a part. Until then it would refuse an acquire.
       return unless @inbox.loss_unreleased?
@@ -256,7 +259,8 @@ module Portalock
     def not_held_error = NotHeld.new("this thread does not hold the lock")
 
     def lost_error
-      Lost.new(["the lock was lost", @inbox.loss].compact.join(": "))
+      error = Lost.new(["the lock was lost", @inbox.loss].compact.join(": "))
+      @inbox.releaser.note_limit(error, @lost_hold)
     end
 
     def exclusively(&)

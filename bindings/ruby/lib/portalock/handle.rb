@@ -55,6 +55,10 @@ module Portalock
       @closed ? FFI::Pointer::NULL : @pointer
     end
 
+    # Like {#pointer_or_null}, but also for a closed handle whose release is still under way.
+    # @return [FFI::Pointer]
+    def pointer_until_freed = @unfreed || FFI::Pointer::NULL
+
     def forked?
       Process.pid != @pid
     end

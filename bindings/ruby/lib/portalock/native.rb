@@ -65,6 +65,12 @@ module Portalock
     end
     private_class_method :fallible
 
+    # Attaches a function that the gem can do without, if the library has it. Callers ask +respond_to?+ first.
+    def self.optional(name, ...)
+      attach_function(name, ...) if ffi_libraries.first.find_function(name.to_s)
+    end
+    private_class_method :optional
+
     attach_function :pl_version, [], :string
     attach_function :pl_error_status, [:pointer], :int32
     attach_function :pl_error_message, [:pointer], :string
@@ -93,6 +99,7 @@ module Portalock
 
     attach_function :pl_event_type_of, [:pointer], :int32
     attach_function :pl_event_lock, [:pointer], :pointer
+    attach_function :pl_event_hold, [:pointer], :uint64
     attach_function :pl_event_status, [:pointer], :int32
     attach_function :pl_event_loss_reason, [:pointer], :int32
     attach_function :pl_event_message, [:pointer], :string
@@ -110,6 +117,7 @@ module Portalock
     fallible :pl_lock_acquire_begin, %i[pointer int32 int64 pointer], blocking: true
     attach_function :pl_lock_latest_hold, [:pointer], :uint64
     attach_function :pl_hold_is_held, %i[pointer uint64], :bool
+    optional :pl_hold_reached_limit, %i[pointer uint64], :bool
     fallible :pl_hold_verify, %i[pointer uint64 int64], blocking: true
     fallible :pl_hold_fencing_token, %i[pointer uint64 pointer]
     # These three keep the GVL, because taking it back would take longer than the call.

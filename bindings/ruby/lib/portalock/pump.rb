@@ -156,7 +156,7 @@ module Portalock
       when Native::EVENT_ACQUIRED
         acquired(inbox, Native.pl_event_status(event), message)
       when Native::EVENT_RELEASED
-        inbox.releaser.released(Native.pl_event_status(event), message)
+        inbox.releaser.released(Native.pl_event_hold(event), Native.pl_event_status(event), message)
       when Native::EVENT_LOST
         tell(inbox, Loss.for(Native.pl_event_loss_reason(event), message))
       end

@@ -53,7 +53,20 @@ module Portalock
     def expecting? = !@handle.gone? && @latest&.pending?
 
     # Takes the event of the pending release.
-    def released(status, message) = finish(@latest, (Error.for(status, message) unless status == Native::OK))
+    def released(hold, status, message)
+      failure = note_limit(Error.for(status, message), hold) unless status == Native::OK
+      finish(@latest, failure)
+    end
+
+    # Records in a {Lost} whether this hold has reached its time limit. Whoever rescues the error cannot ask the library
+    # any more, because the lock may be closed by then.
+    # @return [Error, nil] the same failure
+    def note_limit(failure, hold)
+      if failure.is_a?(Lost) && Native.respond_to?(:pl_hold_reached_limit)
+        failure.reached_limit = Native.pl_hold_reached_limit(@handle.pointer_until_freed, hold)
+      end
+      failure
+    end
 
     # Tells the waiting caller that the pump may not report the event.
     def wake = @latest&.wake
@@ -61,8 +74,9 @@ module Portalock
     private
 
     def call(function, arguments)
+      hold = arguments[1]
       release = prepare
-      return Native.attempt(BLOCKING.fetch(function), *arguments) unless release
+      return note_limit(Native.attempt(BLOCKING.fetch(function), *arguments), hold) unless release
 
       failure = Native.begin_release(function, arguments, release.place)
       return release if release.deferred?
@@ -70,7 +84,7 @@ module Portalock
       # The next release uses the same object, because new memory takes longer than most releases.
       @latest = nil
       @spare = release
-      failure
+      failure && note_limit(failure, hold)
     end
 
     # Asks the pump last. In this order, either this method sees its end, or its end wakes the release.

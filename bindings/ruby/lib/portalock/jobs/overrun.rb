@@ -6,13 +6,19 @@ module Portalock
   # Raised in a job that exceeds its +hold_at_most+ with <tt>on_overrun: :interrupt</tt>. It is no StandardError, so a
   # <tt>rescue => e</tt> in the job does not go on without the lock. The job then fails with {Lost}.
   class Overrun < Exception # rubocop:disable Lint/InheritException
-    # How the library reports the time limit. Its reason, +:evicted+, also stands for an operator's eviction.
+    # How the libraries of 0.6.0 and 0.7.0 report the time limit. They lack pl_hold_reached_limit, and their reason,
+    # +:evicted+, also stands for an operator's eviction.
     LOSS = /\Athe lock was lost: the hold has reached its limit of \d+ ms \(hold_at_most\)/
     private_constant :LOSS
 
-    # @return [Boolean] whether this error says that a hold has ended at its time limit
+    # @return [Boolean] whether this error of a release says that the hold has ended at its time limit
     # @api private
-    def self.reported_by?(error) = error.is_a?(Lost) && error.message.match?(LOSS)
+    def self.reported_by?(error)
+      return false unless error.is_a?(Lost)
+      return error.message.match?(LOSS) unless Native.respond_to?(:pl_hold_reached_limit)
+
+      error.reached_limit || false
+    end
 
     # Yields, and interrupts the block after so many seconds.
     # @raise [Lost]
