@@ -4,7 +4,8 @@ module Portalock
   # The settings for one Redis server, and the connections to it. All threads and fibers can use the same
   # client.
   #
-  # After a fork, a client also works in the child, with new connections and new statistics.
+  # After a fork, a client also works in the child, with new connections and new statistics. The child reads the
+  # password file and the TLS files again, so it has to be able to read them.
   class Client
     include Recipes
 
@@ -45,14 +46,15 @@ module Portalock
       @settings = settings.update(Arguments.tls(**tls))
       @credentials = nil
       @renewal = Mutex.new
-      make_handle
+      @paths = FilePaths.new(FilePaths.working_directory)
+      make_handle(@url, @settings)
     end
 
     # Makes a lock object. Sends nothing to the server. All times are in seconds. A setting that is nil keeps
     # its default.
     #
     # @param name [String, Symbol] the name of the lock, which is also the name of its channel: 1 to 1024
-    #   bytes of UTF-8
+    #   bytes of UTF-8. A binary or US-ASCII string counts as UTF-8, and other encodings are converted
     # @param shared [Boolean] the mode of acquires that do not name one: true to share the lock with other
     #   readers. The default is false
     # @param timeout [Numeric, nil, :default] how long acquires without a timeout wait: 0 for one attempt, nil
@@ -216,15 +218,15 @@ module Portalock
     private
 
     def renewed_pointer
-      @renewal.synchronize { make_handle if @handle.inherited? } if @handle.inherited?
+      @renewal.synchronize { make_handle(*@paths.resolve(@url, @settings)) if @handle.inherited? } if @handle.inherited?
       @handle.pointer
     end
 
     # Sets the handle last, because other threads go on as soon as they see it.
-    def make_handle
+    def make_handle(url, settings)
       leave_log = Log.join
-      pointer = Arguments.options(:client, @settings) do |options|
-        Native.fetch(:pl_client_new, :pointer, @url, options)
+      pointer = Arguments.options(:client, settings) do |options|
+        Native.fetch(:pl_client_new, :pointer, url, options)
       end
       Native.call(:pl_client_set_credentials, pointer, *@credentials) if @credentials
       @pump = Pump.new(pointer)

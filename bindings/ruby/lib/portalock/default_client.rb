@@ -40,6 +40,7 @@ module Portalock
 
   @configuration = Configuration.new
   @client = nil
+  @directory_before_daemon = nil
   @making = Mutex.new
 
   class << self
@@ -60,7 +61,7 @@ module Portalock
 
       @making.synchronize do
         @client = nil if @client&.closed?
-        @client ||= Client.new(@configuration.url, **@configuration.client_options)
+        @client ||= new_client
       end
     end
 
@@ -93,6 +94,9 @@ module Portalock
     # @api private
     attr_reader :configuration
 
+    # @api private
+    attr_accessor :directory_before_daemon
+
     # {Client#locked?} of the default client.
     def locked?(name, timeout: 1) = client.locked?(name, timeout:)
 
@@ -109,6 +113,16 @@ module Portalock
     end
 
     private
+
+    # The first use of the default client may come after Process.daemon has left the directory of its files.
+    def new_client
+      url = @configuration.url
+      options = @configuration.client_options
+      if @directory_before_daemon
+        url, options = FilePaths.new(FilePaths.working_directory, @directory_before_daemon).resolve(url, options)
+      end
+      Client.new(url, **options)
+    end
 
     def new_lock(name, permits, options)
       return client.semaphore(name, permits, **options).permit if permits

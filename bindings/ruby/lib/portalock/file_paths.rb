@@ -1,0 +1,71 @@
+# frozen_string_literal: true
+
+module Portalock
+  # Makes the relative paths of a client's password file and TLS files absolute. A forked child makes its client anew
+  # and reads these files again, but its working directory may be another one: Process.daemon changes it to /.
+  # @api private
+  class FilePaths
+    # The options of a client that name files.
+    OPTIONS = %i[password_file tls_ca_file tls_client_certificate].freeze
+    # The parameters of a URL that name files, as in src/routing/url.
+    PARAMETERS = %w[password_file tls_ca_file ssl_ca_certs ssl_ca_path tls_cert_file ssl_certfile tls_key_file
+                    ssl_keyfile].freeze
+    private_constant :OPTIONS, :PARAMETERS
+
+    # @return [String, nil] nil if the directory is deleted, or if the library cannot take its path
+    def self.working_directory
+      Arguments.text(Dir.pwd.b, "the working directory")
+    rescue SystemCallError, Invalid
+      nil
+    end
+
+    # @param directories [Array<String, nil>] where to look for a file, in this order
+    def initialize(*directories)
+      @directories = directories.compact
+    end
+
+    # @return [Array(String, Hash)] the URL and the options of a client, with absolute paths
+    def resolve(url, options) = [in_url(Arguments.text(url, "the URL")), in_options(options)]
+
+    private
+
+    def in_url(url)
+      place, mark, query = url.partition("?")
+      place + mark + query.split("&", -1).map { |pair| in_parameter(pair) }.join("&")
+    end
+
+    def in_parameter(pair)
+      name, _, path = pair.partition("=")
+      directory = directory_of(decode(path)) if PARAMETERS.include?(decode(name))
+      directory ? "#{name}=#{File.join(encode(directory), path)}" : pair
+    end
+
+    def in_options(options)
+      files = options.slice(*OPTIONS).select { |_, value| value }.to_h do |name, value|
+        what = "the #{name.to_s.tr("_", " ")}"
+        paths = Array(value).map { |path| absolute(Arguments.text(path, what)) }
+        [name, paths.one? ? paths.first : paths]
+      end
+      options.merge(files)
+    end
+
+    # File.expand_path would replace a leading ~, and shorten link/.. to another directory than the system takes.
+    def absolute(path)
+      directory = directory_of(path)
+      directory ? File.join(directory, path) : path
+    end
+
+    # A path stays relative unless the file can be read by its absolute path. A deployment may have deleted the earlier
+    # directory, and a worker that has given up root may reach its file only from its working directory.
+    def directory_of(path)
+      return if path.empty? || path.start_with?("/") || path.include?("\0")
+
+      @directories.find { |directory| File.readable?(File.join(directory, path)) }
+    end
+
+    # In a URL for the library, a plus sign stands for itself.
+    def decode(text) = text.b.gsub(/%\h\h/) { |escape| escape[1..].hex.chr }.force_encoding(Encoding::UTF_8)
+
+    def encode(path) = path.b.gsub(%r{[^\w/.-]}) { |byte| format("%%%02X", byte.ord) }
+  end
+end
