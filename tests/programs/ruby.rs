@@ -91,6 +91,17 @@ fn the_tls_options_take_effect() {
 }
 
 #[test]
+fn relative_paths_survive_a_daemon() {
+    needs!(Tls);
+    passes("test_paths.rb");
+}
+
+#[test]
+fn utf8_is_taken_under_any_label() {
+    passes("test_encodings.rb");
+}
+
+#[test]
 fn any_number_of_events_arrives() {
     passes("test_events.rb");
 }
@@ -163,6 +174,11 @@ fn interrupted_and_retried_jobs_keep_their_turns() {
 #[test]
 fn a_rails_application_loses_no_update() {
     passes("test_job_records.rb");
+}
+
+#[test]
+fn a_job_gets_the_row_that_was_looked_up() {
+    passes("test_job_shards.rb");
 }
 
 #[test]

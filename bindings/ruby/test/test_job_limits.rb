@@ -72,6 +72,10 @@ class JobLimitsTest < PortalockTest
     names.each { |value, text| assert_equal "g(#{text})", key(value) }
   end
 
+  def test_a_group_is_utf8_whatever_its_label
+    assert_equal "é(é)", Portalock::JobKey.lock_name("é".b, "é")
+  end
+
   def test_keys_are_equal_only_if_their_values_are
     nested = [[[1, 2], [3]], [[1], [2, 3]], [[1, 2], 3], [1, [2, 3]], [1, 2, 3], { a: [1, 2], b: [] },
               { a: [1], b: [2] }, [{ a: 1 }, { b: 2 }], [{ a: 1, b: 2 }, {}]]

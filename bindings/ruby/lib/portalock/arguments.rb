@@ -77,7 +77,7 @@ module Portalock
       # @raise [Invalid]
       # @raise [TypeError] the argument is not a text
       def text(string, what)
-        words = utf8(string.instance_of?(String) ? string : plain(string, what))
+        words = relabel(string.instance_of?(String) ? string : plain(string, what)).encode(Encoding::UTF_8)
         raise Invalid, "#{what} is not valid UTF-8" unless words.valid_encoding?
         raise Invalid, "#{what} must not contain a NUL" if words.include?("\0")
 
@@ -86,16 +86,16 @@ module Portalock
         raise Invalid, "#{what} is not valid UTF-8"
       end
 
-      private
-
       # Binary and US-ASCII give no meaning to bytes above 127, so there is nothing to convert. Ruby puts these labels
       # on UTF-8 from a socket, and without LANG also on arguments, file names and the contents of files.
-      def utf8(string)
+      def relabel(string)
         encoding = string.encoding
-        return string.encode(Encoding::UTF_8) unless encoding == Encoding::BINARY || encoding == Encoding::US_ASCII
+        return string unless encoding == Encoding::BINARY || encoding == Encoding::US_ASCII
 
         string.dup.force_encoding(Encoding::UTF_8)
       end
+
+      private
 
       def plain(string, what)
         return string.name if string.is_a?(Symbol)

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "digest"
+require_relative "../../portalock"
 
 module Portalock
   # Writes the key of a job as a part of its lock's name. Workers of all versions have to agree on it.
@@ -12,7 +13,7 @@ module Portalock
 
     class << self
       # The parentheses keep a key from ending like the other channels of a lock.
-      def lock_name(group, key) = "#{group}(#{text(key)})"
+      def lock_name(group, key) = "#{Arguments.relabel(group.to_s)}(#{text(key)})"
 
       def incomplete?(key) = key.is_a?(Hash) ? key.value?(nil) : [key].flatten(1).include?(nil)
 

@@ -91,7 +91,8 @@ module Portalock
 
     def label(job)
       ending = " job #{job.id}"
-      "#{(@options[:label] || job.title).to_s.byteslice(0, 256 - ending.bytesize).scrub("")}#{ending}"
+      title = Arguments.relabel((@options[:label] || job.title).to_s)
+      "#{title.byteslice(0, 256 - ending.bytesize).scrub("")}#{ending}"
     end
   end
 end

@@ -57,7 +57,7 @@ module Portalock
       first = called_for || @places.find(&:waits?)
       while (conflict = attempt(first, &block))
         first = conflict.awaited_place
-        return if conflict.is_a?(KeptConflict) ? give_way(conflict.place, conflict.error) : settled?(conflict)
+        return if settled?(conflict)
       end
     end
 
@@ -160,13 +160,16 @@ module Portalock
     # Returns false if the job has to try again in this thread.
     def settled?(conflict)
       place, error = conflict.place, conflict.error # rubocop:disable Style/ParallelAssignment
-      return @job.awaited? ? raise(error) : put_off(place, error) unless error.is_a?(Busy)
+      return give_way(place, error) if conflict.is_a?(KeptConflict)
+      return await_server(place, error) unless error.is_a?(Busy)
       return false if place.waits? && place != @first
 
       place.discards? || @tested ? settled_by_holders?(place, error) : put_off(place, error)
     end
 
-    # Like {#settled?}. The job is not parked, because its line would see a free place, and would call it again at once.
+    def await_server(place, error) = @job.awaited? ? raise(error) : put_off(place, error)
+
+    # The job is not parked, because its line would see a free place, and would call it again at once.
     def give_way(place, error)
       return discard(error) unless @job.started_before?
 
