@@ -42,6 +42,14 @@ class JobRecordsTest < JobsCase
     assert_equal "true", in_child("seen_with_own_locator == [7, 'located'] or exit!(1)")
   end
 
+  def test_a_find_that_gives_no_fresh_record_does_not_leave_a_stale_one
+    # Before Rails 7, a reload calls that +find+ itself.
+    balance = application.run("ActiveRecord::VERSION::MAJOR").to_i < 7 ? 0 : 7
+    [true, false].each do |caches|
+      assert_equal "true", in_child("seen_with_own_find(caches: #{caches}) == [#{balance}, nil] or exit!(1)")
+    end
+  end
+
   def test_a_grant_clears_the_local_copy_of_the_cache_unless_that_is_the_only_copy
     { "redis_cache_store, url: ENV['REDIS_URL']" => "new", "null_store" => "old" }.each do |store, seen|
       assert_equal "true", in_child("cached_under_lock(:#{store}) == '#{seen}' or exit!(1)"), store

@@ -50,10 +50,11 @@ class PathsTest < PortalockTest
     end
   end
 
-  def test_a_child_takes_the_file_of_its_own_directory_if_the_earlier_one_is_gone
+  def test_a_child_takes_the_file_of_its_own_directory_if_there_is_one
     assert_daemon_locks(@url, <<~RUBY, after: "Dir.chdir(ARGV[2])")
       client = Portalock::Client.new(url, password_file: "secret")
       File.rename("secret", "../secret")
+      File.write("secret", "wrong")
     RUBY
   end
 

@@ -36,9 +36,9 @@ module Portalock
     # +retry_on+ and continuations call this while they handle an error. A job that calls it without an error makes room
     # for other jobs, and would starve them if it kept its turn.
     # @api private
-    def retry_job(...)
+    ruby2_keywords def retry_job(*arguments)
       error = $! # rubocop:disable Style/SpecialGlobalVars
-      @portalock_execution&.retrying(error) if error
+      @portalock_execution&.retrying(error, arguments.first) if error
       super
     end
 
@@ -110,9 +110,9 @@ module Portalock
     # Records that Active Job enqueues the job again after this error. +retry_on+ does that after the release, when the
     # next job has been called. A job that does it under its lock goes to the back of the line. With its old turn it
     # would call itself, and starve the other jobs.
-    def retrying(error)
+    def retrying(error, options)
       @interrupted = defined?(::ActiveJob::Continuation) && error.is_a?(::ActiveJob::Continuation::Interrupt)
-      return if @under_lock && !@interrupted
+      return if @under_lock && !@interrupted && !resumes_with?(options)
 
       parking&.expect_heir(at_once: @interrupted && @job.queue_adapter.stopping?)
     end
@@ -127,6 +127,9 @@ module Portalock
     end
 
     private
+
+    # A continuation that has made progress resumes after an error too. It does that under its lock, with these options.
+    def resumes_with?(options) = @job.respond_to?(:resume_options) && @job.resume_options == options
 
     # By its name, because the constant would load the adapter's gem.
     def adapter?(name) = "ActiveJob::QueueAdapters::#{name}Adapter".eql?(@job.queue_adapter.class.name)

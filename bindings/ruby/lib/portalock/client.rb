@@ -46,7 +46,7 @@ module Portalock
       @settings = settings.update(Arguments.tls(**tls))
       @credentials = nil
       @renewal = Mutex.new
-      @paths = FilePaths.new(FilePaths.working_directory)
+      @directory = FilePaths.working_directory
       make_handle(@url, @settings)
     end
 
@@ -218,9 +218,11 @@ module Portalock
     private
 
     def renewed_pointer
-      @renewal.synchronize { make_handle(*@paths.resolve(@url, @settings)) if @handle.inherited? } if @handle.inherited?
+      @renewal.synchronize { renew_handle if @handle.inherited? } if @handle.inherited?
       @handle.pointer
     end
+
+    def renew_handle = make_handle(*FilePaths.new(@directory).resolve(@url, @settings))
 
     # Sets the handle last, because other threads go on as soon as they see it.
     def make_handle(url, settings)

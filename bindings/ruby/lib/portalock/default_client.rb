@@ -118,9 +118,7 @@ module Portalock
     def new_client
       url = @configuration.url
       options = @configuration.client_options
-      if @directory_before_daemon
-        url, options = FilePaths.new(FilePaths.working_directory, @directory_before_daemon).resolve(url, options)
-      end
+      url, options = FilePaths.new(@directory_before_daemon).resolve(url, options) if @directory_before_daemon
       Client.new(url, **options)
     end
 

@@ -19,9 +19,10 @@ module Portalock
       nil
     end
 
-    # @param directories [Array<String, nil>] where to look for a file, in this order
-    def initialize(*directories)
-      @directories = directories.compact
+    # The working directory comes first, because a deployment may have moved the process to newer files.
+    # @param earlier [String, nil] the directory in which the program has named the files
+    def initialize(earlier)
+      @directories = [FilePaths.working_directory, earlier].compact
     end
 
     # @return [Array(String, Hash)] the URL and the options of a client, with absolute paths

@@ -19,6 +19,12 @@ module Portalock
         clear_local_cache if defined?(::Rails.cache)
       end
 
+      def pools
+        handler = ::ActiveRecord::Base.connection_handler
+        # Rails 7.1 has replaced the second method with the first.
+        handler.respond_to?(:each_connection_pool) ? handler.each_connection_pool : handler.connection_pool_list
+      end
+
       private
 
       def refresh_database(name)
@@ -49,12 +55,6 @@ module Portalock
 
       # The transaction that Rails opens around a test is not joinable.
       def in_transaction? = pools.any? { |pool| pool.active_connection?&.current_transaction&.joinable? }
-
-      def pools
-        handler = ::ActiveRecord::Base.connection_handler
-        # Rails 7.1 has replaced the second method with the first.
-        handler.respond_to?(:each_connection_pool) ? handler.each_connection_pool : handler.connection_pool_list
-      end
     end
   end
 end

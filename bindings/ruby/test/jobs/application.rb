@@ -111,6 +111,9 @@ end
   job.include(ActiveJob::Continuable).define_method(:held?) { checkpoint! || super() }
 end
 
+# The application chooses the ids of these jobs.
+ContinuingNightlyRailsJob.before_enqueue { |job| job.job_id = "nightly #{job.arguments.last}" }
+
 # Active Job itself retries this one.
 class RetryingRailsJob < SingleRailsJob
   retry_on Failure, wait: 3600

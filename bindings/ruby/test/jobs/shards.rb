@@ -20,7 +20,7 @@ settings&.legacy_connection_handling = false
 # The models that have shards.
 class Sharded < ActiveRecord::Base
   self.abstract_class = true
-  connects_to shards: { default: { writing: :primary }, two: { writing: :two } }
+  connects_to shards: { default: { writing: :primary }, two: { writing: :two, reading: :two } }
 end
 
 # The models that have none.
@@ -30,6 +30,13 @@ class Common < ActiveRecord::Base
 end
 
 def on(shard, models = ActiveRecord::Base, &) = models.connected_to(role: :writing, shard:, &)
+
+# The default shard has no replica. Rails 7 can also forbid further switches.
+def on_replica_of_two(&work)
+  ActiveRecord::Base.connected_to(role: :reading, shard: :two) do
+    Sharded.respond_to?(:prohibit_shard_swapping) ? Sharded.prohibit_shard_swapping(&work) : work.call
+  end
+end
 
 # The argument of the jobs.
 class Account < Sharded
@@ -44,6 +51,11 @@ end
 # Chooses its shard by itself.
 class FindingAccount < Account
   def self.find(...) = on(:two) { super }
+end
+
+# Finds the account of the second shard only once.
+class CachingAccount < Account
+  def self.find(...) = (@find ||= on(:two) { super })
 end
 
 # Needs the database without shards for each look-up.
@@ -64,9 +76,10 @@ class ReadingJob < ActiveJob::Base
   class_attribute :look_up, :around_grant
   portalock_limit key: lambda { |account|
     @account = account.tap(&:total)
-    %i[default two].each { |shard| on(shard) { Account.update_all("balance = balance + 1") } }
+    Thread.new { %i[default two].each { |shard| on(shard) { Account.update_all("balance = balance + 1") } } }.join
+    account.id
   }
-  around_perform(prepend: true) { |_, work| around_grant ? on(around_grant, &work) : work.call }
+  around_perform(prepend: true) { |_, work| around_grant ? around_grant.call(&work) : work.call }
 
   def perform(account) = account.equal?(@account) && Marshal.dump(account) && account.total
 

@@ -94,6 +94,13 @@ def seen_with_own_locator
   seen_by_job
 end
 
+# Returns the same if the model's +find+ has a cache, or hides the changed record.
+def seen_with_own_find(caches:)
+  found = {}
+  Account.define_singleton_method(:find) { |id| caches ? found[id] ||= super(id) : where(balance: 0).find(id) }
+  seen_by_job
+end
+
 # Returns what a request reads under a lock, if another request has changed the cache since its own write.
 def cached_under_lock(...)
   Rails.cache = ActiveSupport::Cache.lookup_store(...)

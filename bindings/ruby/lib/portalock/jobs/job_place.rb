@@ -14,8 +14,8 @@ module Portalock
 
     attr_reader :limit, :name, :to
 
-    # @return [String, nil] the id of the job that this holder runs
-    def self.job_id(holder) = holder.label&.slice(JOB, 1)
+    # @return [String] how the label of a place ends that this job has
+    def self.label_ending(job) = " job #{job.id}"
 
     def initialize(limit, name, to, **options)
       @limit = limit
@@ -77,7 +77,7 @@ module Portalock
 
     # @return [Boolean] whether these holders are known to be other jobs, and have all places
     def taken_by_others?(holders, job)
-      holders.size >= to && holders.all? { |holder| ![nil, job.id].include?(JobPlace.job_id(holder)) }
+      holders.size >= to && holders.all? { |holder| ![nil, job.id].include?(holder.label&.slice(JOB, 1)) }
     end
 
     private
@@ -90,7 +90,7 @@ module Portalock
     end
 
     def label(job)
-      ending = " job #{job.id}"
+      ending = JobPlace.label_ending(job)
       title = Arguments.relabel((@options[:label] || job.title).to_s)
       "#{title.byteslice(0, 256 - ending.bytesize).scrub("")}#{ending}"
     end

@@ -19,7 +19,7 @@ module Portalock
     # @raise [Error] the server does not tell now, and a later try may succeed
     def obstacle
       holder = second_place.probe(@client, JobPlace::PATIENCE).first or return
-      @is_own = JobPlace.job_id(holder) == @job.id
+      @is_own = holder.label&.end_with?(JobPlace.label_ending(@job))
       return if @is_own
 
       Locked.new("#{second_place.name.inspect} keeps the period of an interrupted job: #{holder.label}")

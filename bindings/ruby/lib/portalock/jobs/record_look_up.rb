@@ -1,10 +1,16 @@
 # frozen_string_literal: true
 
+require_relative "shard"
+
 module Portalock
   # How Active Job has looked up one record, so that a reload reads the same row: on the same shard, without default
   # scopes, and through the application's own locator or +find+.
   # @api private
   class RecordLookUp
+    UNKNOWN_SHARD = "%s.find has given no fresh record, and its shard is unknown. So a job's argument is not " \
+                    "reloaded after the grant, and may be stale. Load it again in perform"
+    private_constant :UNKNOWN_SHARD
+
     # @return [Hash] the changes that the record's own callbacks have made at the look-up, such as defaults
     attr_reader :changes
 
@@ -14,43 +20,25 @@ module Portalock
       @record = record
       @id = id
       @changes = record.changes_to_save.deep_dup
-      @shard = shard_of(record.class)
-      @base_shard = shard_of(::ActiveRecord::Base)
+      @shard = Shard.new(record.class)
     end
 
     # @return [Object] the same record with fresh values, or the new one that the application's own locator gives
     def repeat
-      on_shard { look_up(::GlobalID.parse(@id)) } || @record
+      @shard.visit { look_up(::GlobalID.parse(@id)) } || @record
     rescue ::ActiveRecord::RecordNotFound
       @record # The job runs with the copy that it has, as it would without a limit.
     end
 
     private
 
-    # Rails has shards from 6.1 on.
-    def shard_of(model) = (model.current_shard if model.respond_to?(:current_shard))
-
-    # The role stays the present one, because a replica that has served the look-up may still lag.
-    def on_shard(&)
-      model = @record.class
-      return yield if shard_of(model) == @shard
-
-      switched_class.connected_to(role: model.current_role, shard: @shard, &)
-    end
-
-    # Switches the same models as the application did. The record's callbacks may read a database without this shard.
-    def switched_class
-      return ::ActiveRecord::Base if @base_shard == @shard
-
-      @record.class.ancestors.grep(Class).find { |model| model == ::ActiveRecord::Base || model.connection_class? }
-    end
-
     # An application's own locator or +find+ may choose a shard, or preload. A plain reload would do neither.
     def look_up(id)
       return ::GlobalID::Locator.locate(id) if own_locator?(id)
-      return reload_from(::GlobalID::Locator.locate(id)) if own_find?(id.model_class)
+      # Before Rails 7, +reload+ is unscoped, and calls the model's +find+.
+      return @record.reload unless @record.respond_to?(:_find_record, true)
 
-      @record.class.unscoped { @record.reload }
+      own_find?(id.model_class) ? find_again(id) : reload_unscoped
     end
 
     def own_locator?(id)
@@ -59,22 +47,39 @@ module Portalock
       !locator.instance_of?(registry::UnscopedLocator)
     end
 
-    # Before Rails 7, +reload+ calls the model's +find+ by itself.
-    def own_find?(model)
-      ::ActiveRecord::VERSION::MAJOR >= 7 && model.method(:find).owner != ::ActiveRecord::Base.method(:find).owner
+    def own_find?(model) = model.method(:find).owner != ::ActiveRecord::Base.method(:find).owner
+
+    # A +find+ that answers from a cache, or that hides a cancelled record, gives no fresh values. A plain reload does,
+    # but must not read another shard than that +find+ would.
+    def find_again(id)
+      copy, pools = locate(id)
+      return reload_with { copy } if copy.is_a?(::ActiveRecord::Base) && pools.any?
+      return reload_unscoped if pools.uniq == [@record.class.connection_pool] || @shard.only?
+
+      Log.once([@record.class.name, :find], format(UNKNOWN_SHARD, @record.class))
+      nil
     end
 
-    # Gives the record the values of a fresh copy, because a callback may have memoized the record. This goes through
-    # +reload+, with the copy in place of its query, so that a model's own +reload+ still resets what it has computed.
-    def reload_from(copy)
-      return copy unless copy.is_a?(::ActiveRecord::Base) && @record.respond_to?(:_find_record, true)
+    # Returns what +find+ has found, and the connection pools that it has queried.
+    def locate(id)
+      thread = Thread.current
+      pools = []
+      listener = proc { |*, query| pools << query[:connection]&.pool if Thread.current == thread }
+      copy = ::ActiveSupport::Notifications.subscribed(listener, "sql.active_record") { ::GlobalID::Locator.locate(id) }
+      [copy, pools]
+    rescue ::ActiveRecord::RecordNotFound
+      [nil, pools]
+    end
 
-      @record.define_singleton_method(:_find_record) { |*| copy }
-      begin
-        @record.reload
-      ensure
-        @record.singleton_class.remove_method(:_find_record) # Marshal refuses an object with a singleton method.
-      end
+    def reload_unscoped = reload_with { |query| @record.class.unscoped(&query) }
+
+    # Calls +reload+ with the block in place of its query. So a record that a callback has memoized becomes fresh, and a
+    # model's own +reload+ still resets what it has computed.
+    def reload_with
+      @record.define_singleton_method(:_find_record) { |*options| yield -> { super(*options) } }
+      @record.reload
+    ensure
+      @record.singleton_class.remove_method(:_find_record) # Marshal refuses an object with a singleton method.
     end
   end
 end

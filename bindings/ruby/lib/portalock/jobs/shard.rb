@@ -1,0 +1,44 @@
+# frozen_string_literal: true
+
+module Portalock
+  # The shard that a model of Active Record uses at one moment.
+  # @api private
+  class Shard
+    def initialize(model)
+      @model = model
+      @name = current_of(model)
+      @role = model.current_role if @name
+      @is_of_all_models = current_of(::ActiveRecord::Base) == @name
+    end
+
+    # @return [Boolean] whether the model has no other shard. This needs Rails 7
+    def only? = Records.pools.map { |pool| pool.pool_config.shard }.all? { |name| name == @name || !pool?(@role, name) }
+
+    # Yields with the model on this shard, even if the job has since switched to another one and forbidden switches.
+    def visit(&work)
+      return yield if current_of(@model) == @name
+
+      switch = proc { switched_class.connected_to(role:, shard: @name, &work) }
+      @model.respond_to?(:prohibit_shard_swapping) ? @model.prohibit_shard_swapping(false, &switch) : switch.call
+    end
+
+    private
+
+    # Rails has shards from 6.1 on.
+    def current_of(model) = (model.current_shard if model.respond_to?(:current_shard))
+
+    # Prefers the present role, because a replica that was used earlier may still lag. Not every shard has every role.
+    def role = pool?(@model.current_role, @name) ? @model.current_role : @role
+
+    def pool?(role, shard)
+      @model.connection_handler.retrieve_connection_pool(@model.connection_specification_name, role:, shard:)
+    end
+
+    # Switches the same models as the application did. A record's callbacks may read a database without this shard.
+    def switched_class
+      return ::ActiveRecord::Base if @is_of_all_models
+
+      @model.ancestors.grep(Class).find { |model| model == ::ActiveRecord::Base || model.connection_class? }
+    end
+  end
+end
