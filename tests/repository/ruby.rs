@@ -14,7 +14,7 @@ fn every_test_file_is_run() {
     let mine = [include_str!("ruby.rs"), include_str!("../programs/ruby.rs")].concat();
     for entry in std::fs::read_dir(root().join("bindings/ruby/test")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        let is_helper = ["helper.rb", "jobs"].contains(&name.as_str());
+        let is_helper = ["authority.rb", "helper.rb", "jobs"].contains(&name.as_str());
         assert!(is_helper || mine.contains(&format!("passes(\"{name}\")")), "{name}");
     }
 }
