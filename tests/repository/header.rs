@@ -1,7 +1,7 @@
 //! Proves that include/portalock.h is generated from the sources, and compiles with every standard of C and C++ that
-//! it supports. Needs no server.
+//! it supports, and that include/portalock.hpp is joined from its parts. Needs no server.
 //!
-//! `PORTALOCK_UPDATE_HEADER` writes the header anew (`./dev headers` sets it).
+//! `PORTALOCK_UPDATE_HEADER` writes the headers anew (`./dev headers` sets it).
 
 use std::process::Command;
 
@@ -39,16 +39,38 @@ fn with_version(mut config: cbindgen::Config) -> cbindgen::Config {
     config
 }
 
-#[test]
-fn the_checked_in_header_is_up_to_date() {
-    let path = root().join("include/portalock.h");
-    let new = generated();
+/// Returns the frame of the C++ header, with each part in place of its `#include "..."`.
+fn joined() -> String {
+    let read = |name| std::fs::read_to_string(root().join("bindings/cpp").join(name)).unwrap();
+    let frame = read("frame.hpp");
+    let mut text = String::new();
+    for line in frame.split_inclusive('\n') {
+        match line.strip_prefix("#include \"").and_then(|rest| rest.strip_suffix("\"\n")) {
+            Some(part) => text += &read(part),
+            None => text += line,
+        }
+    }
+    text
+}
+
+fn assert_up_to_date(file: &str, new: &str) {
+    let path = root().join(file);
     if std::env::var_os("PORTALOCK_UPDATE_HEADER").is_some() {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::write(&path, &new).unwrap();
+        std::fs::write(&path, new).unwrap();
     }
     let old = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(old == new, "include/portalock.h is out of date: run ./dev headers");
+    assert!(old == new, "{file} is out of date: run ./dev headers");
+}
+
+#[test]
+fn the_checked_in_header_is_up_to_date() {
+    assert_up_to_date("include/portalock.h", &generated());
+}
+
+#[test]
+fn the_checked_in_cpp_header_is_joined_from_its_parts() {
+    assert_up_to_date("include/portalock.hpp", &joined());
 }
 
 /// C has one namespace for all libraries of a program.
