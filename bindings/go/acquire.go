@@ -25,9 +25,11 @@ const (
 // acquire waits for the lock, without a thread of the operating system.
 func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (held *holding, err error) {
 	begun := time.Now()
-	c.warnIfNested(ctx, mode)
+	if !c.failsWhenLocked {
+		c.warnIfNested(ctx, mode)
+	}
 	for deadline := deadlineOf(ctx); ; deadline = noDeadline {
-		if err = c.enter(ctx, begun); err == nil {
+		if err = c.enter(ctx, mode, begun); err == nil {
 			held, err = c.run(ctx, mode, c.waitLimit(deadline, begun), why)
 		}
 		if err == nil {
@@ -41,7 +43,7 @@ func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (h
 
 // try returns nil without an error if another holder or waiter comes first.
 func (c *mutexCore) try(ctx context.Context, mode C.pl_mode, why purpose) (*holding, error) {
-	if entered, err := c.tryEnter(ctx); !entered {
+	if entered, err := c.tryEnter(ctx, mode); !entered {
 		return nil, err
 	}
 	held, err := c.run(ctx, mode, 0, why)
@@ -54,7 +56,7 @@ func (c *mutexCore) try(ctx context.Context, mode C.pl_mode, why purpose) (*hold
 // run makes one attempt after the gate. It returns when the attempt or ctx ends.
 func (c *mutexCore) run(ctx context.Context, mode C.pl_mode, limit C.int64_t, why purpose) (*holding, error) {
 	if !c.client.threads.brief.enterUnless(ctx.Done()) {
-		<-c.gate
+		c.leave()
 		c.tally.endsAtOnce(outcomeOf(ctx))
 		return nil, contextError(ctx, c.name, nil)
 	}
@@ -97,15 +99,51 @@ func (c *mutexCore) outage() *Error {
 	return outage
 }
 
-// enter waits for the gate. Other goroutines that use the same Mutex may come first.
-func (c *mutexCore) enter(ctx context.Context, begun time.Time) error {
-	if c.failsWhenLocked {
-		entered, err := c.tryEnter(ctx)
-		if !entered && err == nil {
-			return c.gateError(StatusLocked)
-		}
-		return err
+// enter passes the gate. With WithFailWhenLocked, only a reader waits there, and only for other readers.
+func (c *mutexCore) enter(ctx context.Context, mode C.pl_mode, begun time.Time) error {
+	if !c.failsWhenLocked {
+		return c.awaitGate(ctx, begun)
 	}
+	if c.isWriter(mode) {
+		if entered, err := c.tryEnter(ctx, mode); entered || err != nil {
+			return err
+		}
+		return c.gateError(StatusLocked)
+	}
+	if !c.addWaitingReader() {
+		if err := c.refuse(ctx); err != nil {
+			return err
+		}
+		return c.gateError(StatusLocked)
+	}
+	defer c.removeWaitingReader()
+	// At an open gate the reader does not wait: if a function holds the lock through another Mutex, the library refuses.
+	if len(c.gate) > 0 {
+		c.warnIfNested(ctx, mode)
+	}
+	return c.awaitGate(ctx, begun)
+}
+
+// addWaitingReader returns false if a writer has passed the gate. A writer that has cancelled its attempt does not
+// count, because that attempt is about to end.
+func (c *mutexCore) addWaitingReader() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.writerPassed && c.ending() == nil {
+		return false
+	}
+	c.waitingReaders++
+	return true
+}
+
+func (c *mutexCore) removeWaitingReader() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waitingReaders--
+}
+
+// awaitGate waits for the gate. Other goroutines that use the same Mutex may come first.
+func (c *mutexCore) awaitGate(ctx context.Context, begun time.Time) error {
 	if ctx.Err() != nil {
 		c.tally.endsAtOnce(outcomeOf(ctx))
 		return contextError(ctx, c.name, nil)
@@ -148,40 +186,72 @@ func (c *mutexCore) gateError(status Status) *Error {
 }
 
 // tryEnter does not wait for the gate. It only waits for a cancelled attempt that is about to end.
-func (c *mutexCore) tryEnter(ctx context.Context) (bool, error) {
-	for {
-		if ctx.Err() != nil {
-			c.tally.endsAtOnce(outcomeOf(ctx))
-			return false, contextError(ctx, c.name, nil)
-		}
-		// This comes first, because the cancelled attempt can end at any moment.
-		ending := c.ending()
-		select {
-		case c.gate <- struct{}{}:
+func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode) (bool, error) {
+	for ctx.Err() == nil {
+		passed, ending := c.passGate(mode)
+		if passed {
 			return true, nil
-		case <-c.shut:
-			return false, c.closedError()
-		default:
 		}
 		if ending == nil {
-			if outage := c.outage(); outage != nil {
-				c.tally.endsAtOnce(outage.Status)
-				return false, outage
-			}
-			c.tally.endsAtOnce(StatusLocked)
-			return false, nil
+			break
 		}
 		select {
 		case <-ending:
 		case <-ctx.Done():
 		}
 	}
+	return false, c.refuse(ctx)
 }
 
-// ending returns a channel that is closed when the cancelled attempt has ended; nil if there is none.
-func (c *mutexCore) ending() <-chan struct{} {
+// passGate passes the gate if it is open, and notes the mode in the same step. Otherwise it returns the result of ending.
+func (c *mutexCore) passGate(mode C.pl_mode) (passed bool, ending <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.isWriter(mode) && c.waitingReaders > 0 {
+		return false, nil
+	}
+	select {
+	case c.gate <- struct{}{}:
+		c.writerPassed = c.isWriter(mode)
+		return true, nil
+	default:
+		return false, c.ending()
+	}
+}
+
+// refuse counts a call that ends at the gate without a wait. It returns nil if another goroutine is the only reason.
+func (c *mutexCore) refuse(ctx context.Context) error {
+	if ctx.Err() != nil {
+		c.tally.endsAtOnce(outcomeOf(ctx))
+		return contextError(ctx, c.name, nil)
+	}
+	if _, err := c.use(); err != nil {
+		return err
+	}
+	if outage := c.outage(); outage != nil {
+		c.tally.endsAtOnce(outage.Status)
+		return outage
+	}
+	c.tally.endsAtOnce(StatusLocked)
+	return nil
+}
+
+// openGate lets the next goroutine pass. The caller holds mu.
+func (c *mutexCore) openGate() {
+	c.writerPassed = false
+	<-c.gate
+}
+
+// leave is openGate for a caller that does not hold mu.
+func (c *mutexCore) leave() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.openGate()
+}
+
+// ending returns a channel that is closed when the cancelled attempt has ended; nil if there is none. The caller
+// holds mu.
+func (c *mutexCore) ending() <-chan struct{} {
 	if c.attempt != nil && c.attempt.abandoned {
 		return c.attempt.done
 	}

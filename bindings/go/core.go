@@ -62,6 +62,10 @@ type mutexCore struct {
 	attempt *attempt
 	held    *holding
 	late    lateReleases
+	// For WithFailWhenLocked: whether a writer has passed the gate, and how many readers wait there. No writer passes
+	// while a reader waits, so a reader that was admitted never waits for a writer.
+	writerPassed   bool
+	waitingReaders int
 	// Who has begun the latest attempt.
 	taker taker
 	// True once the holding of a function was released before that function's end. See caller.
@@ -141,7 +145,7 @@ func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holdin
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.handle == nil {
-		<-c.gate
+		c.openGate()
 		return nil, nil, c.closedError()
 	}
 	if c.held != nil {
@@ -158,7 +162,7 @@ func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holdin
 	}
 	held, err := c.beginOrStart(mode, limit)
 	if err != nil {
-		<-c.gate
+		c.openGate()
 		return nil, nil, err
 	}
 	if held {
@@ -271,7 +275,7 @@ func (c *mutexCore) giveBack(a *attempt, handle *C.pl_lock, hold C.pl_hold) {
 func (c *mutexCore) fail(a *attempt, err error) {
 	c.attempt = nil
 	a.err = err
-	<-c.gate
+	c.openGate()
 	close(a.done)
 }
 
@@ -342,7 +346,7 @@ func (c *mutexCore) unlock(call releaseCall) error {
 		c.unconfirmed = err
 		c.free(handle, nil)
 	}
-	<-c.gate
+	c.leave()
 	return err
 }
 

@@ -74,7 +74,7 @@ func (c *mutexCore) onLimit(held *holding) {
 		defer c.mu.Unlock()
 		if c.held == held {
 			held.openedGate = true
-			<-c.gate
+			c.openGate()
 		}
 	})
 }
@@ -134,6 +134,8 @@ func (c *mutexCore) endError(ended *holding) error {
 
 // regainGate closes the gate again if the grace has opened it. If another goroutine has passed already, it drops the
 // present holding, and returns false. The caller holds mu.
+//
+// writerPassed stays false even for a writer. Its hold is over, so a reader waits for the release and is not refused.
 func (c *mutexCore) regainGate() bool {
 	if !c.held.openedGate {
 		return true

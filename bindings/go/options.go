@@ -301,7 +301,10 @@ func WithReconnect() MutexOption {
 
 // WithFailWhenLocked makes Lock and RLock fail with [ErrLocked] as soon as they see another holder or waiter.
 // After trouble with the server they still try again, until the time of [WithTimeout] is up or the context
-// ends. While another goroutine uses the same Mutex, they fail at once: with ErrLocked, or with that trouble.
+// ends.
+//
+// While another goroutine uses the same Mutex, they fail at once if one of the two writes: with ErrLocked, or with
+// that trouble. Readers wait for each other, because only one goroutine at a time holds a [Mutex].
 func WithFailWhenLocked() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.failsWhenLocked = true

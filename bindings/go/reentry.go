@@ -101,9 +101,14 @@ func (c *mutexCore) writes(name string, mode C.pl_mode) bool {
 	return mode == C.PL_MODE_EXCLUSIVE && (c.written == nil || c.written[name])
 }
 
+// isWriter is false for a reader, and for a lock set that reads all its names.
+func (c *mutexCore) isWriter(mode C.pl_mode) bool {
+	return mode == C.PL_MODE_EXCLUSIVE && (c.written == nil || len(c.written) > 0)
+}
+
 // warnIfNested only warns, because a goroutine that the function has started can rightly wait for the function's end.
 func (c *mutexCore) warnIfNested(ctx context.Context, mode C.pl_mode) {
-	if !c.failsWhenLocked && c.isNested(ctx, mode) {
+	if c.isNested(ctx, mode) {
 		logging.warn("an acquire waits for a lock that the function of its context holds; locks are not reentrant", c.name)
 	}
 }
