@@ -1225,7 +1225,7 @@ private:
         const bool awaits_limit = watches_limit && steady::now() < limit_ends;
         if (watches_limit)
             wake_by(awaits_limit ? limit_ends : grace_ends_);
-        if (wants_to_join(mine) && (first_ == &mine || is_held_by_caller()))
+        if (impatient_ || (wants_to_join(mine) && (first_ == &mine || is_held_by_caller())))
             wake_by(steady::now() + join_retry);
         if (until)
             mine.woken.wait_until(guard, *until);
@@ -1246,13 +1246,15 @@ private:
             (mine.is_guarded ? guarded_ : owed_).add(hold_);
     }
 
-    /// A thread that has not locked could unlock for any reader. They all stay listed then, because a reader that is
-    /// taken for a newcomer would wait for a writer that waits for it.
+    /// A thread that hands its reads to other threads must not stay listed, or it could go on joining while a writer
+    /// waits. An unlock by a thread that is not listed could be for any of the readers, so it clears the list.
     void remove_reader(thread_mark locker) noexcept
     {
         readers_--;
         const auto listed = lockers_.find(locker);
-        if (listed != lockers_.end() && --listed->second == 0)
+        if (listed == lockers_.end())
+            lockers_.clear();
+        else if (locker != this_thread_mark() || --listed->second == 0)
             lockers_.erase(listed);
     }
 
@@ -1284,7 +1286,8 @@ private:
     /// How often a reader asks whether the writer before it still waits, and how long it waits for the answer.
     static constexpr std::chrono::milliseconds join_retry{100};
     static constexpr std::chrono::milliseconds join_patience{1000};
-    /// How long after a grant readers may join it, if the library is too old to say whether a writer waits.
+    /// For this long after a grant, readers join it even if a writer of another object waits. So a reader can wait for
+    /// a helper thread's read. It is also the most that a reader loses of its `hold_at_most`.
     static constexpr std::chrono::seconds blindly_joinable{1};
 
     static constexpr const char *held_by_caller = "this thread holds the lock already; locks are not reentrant";
@@ -1299,12 +1302,13 @@ private:
         mine.begun_before = begun_;
         queue(mine);
         bool in_time = is_over();
-        const bool waits = !in_time && mine.timeout_ms != 0 && !impatient_;
+        const bool waits = !in_time && may_wait(mine);
         // A cancel may have come while is_over() had the mutex unlocked.
-        while (waits && !in_time && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
+        while (!in_time && may_wait(mine) && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
             await_change(mine, guard, deadline);
             in_time = is_over();
         }
+        const pl_status failure = !in_time && may_wait(mine) ? PL_TIMEOUT : PL_LOCKED;
         leave_queue(mine);
         if (waits)
             mine.waited_us = std::chrono::ceil<std::chrono::microseconds>(steady::now() - begun).count();
@@ -1313,7 +1317,17 @@ private:
             mine.timeout_ms = std::max<std::int64_t>(to_ms(*deadline - steady::now()), 1);
         if (is_cancelled(mine))
             return outcome(PL_CANCELLED);
-        return in_time ? outcome() : refusal(mine, waits ? PL_TIMEOUT : PL_LOCKED);
+        return in_time ? outcome() : refusal(mine, failure);
+    }
+
+    /// With `fail_when_locked`, a reader still waits while another reader acquires or releases, because readers do not
+    /// conflict. That takes a few round trips, unless the server cannot be used.
+    bool may_wait(const want &mine) const noexcept
+    {
+        if (mine.timeout_ms == 0 || !impatient_)
+            return mine.timeout_ms != 0;
+        const bool is_behind_reader = phase_ == phase::idle || (phase_ == phase::changing && mode_ == PL_MODE_SHARED);
+        return mine.mode == PL_MODE_SHARED && is_behind_reader && ask(pl_lock_outage, handle()).ok();
     }
 
     /// Returns why a caller has not got its turn.
@@ -1325,7 +1339,11 @@ private:
             return outage;
         if (is_held_by_caller())
             return outcome::saying(status, held_by_caller);
-        if (wants_to_join(mine) && pl_hold_is_held(handle(), hold_))
+        const bool others_read = wants_to_join(mine) && pl_hold_is_held(handle(), hold_);
+        if (others_read && has_limit() && steady::now() - since_ >= blindly_joinable)
+            return outcome::saying(status, "the lock is in use: other threads read, and have used a part of "
+                                           "hold_at_most; give each reader a lock object of its own");
+        if (others_read)
             return outcome::saying(status, "the lock is in use: other threads read, and a writer seems to wait");
         if (is_counted(hold_))
             return outcome::saying(status, "the lock is in use: another thread of this process holds it");
@@ -1336,6 +1354,7 @@ private:
     outcome enter(want &mine, std::unique_lock<std::mutex> &guard) noexcept
     {
         begun_++;
+        mode_ = mine.mode;
         phase_ = phase::changing;
         current_ = &mine;
         guard.unlock();
@@ -1359,8 +1378,9 @@ private:
         return granted;
     }
 
-    /// Returns whether this waiter may acquire, or join the readers. A reader joins unless a writer waits, of this
-    /// object or of another. Unlocks the mutex while it asks the library, which may have to ask the server.
+    /// Returns whether this waiter may acquire, or join the readers. A reader does not pass a writer of this object, and
+    /// after `blindly_joinable` none of another object. Unlocks the mutex while it asks the library, which may have to
+    /// ask the server.
     bool may_enter(
         const want &mine, std::unique_lock<std::mutex> &guard, std::optional<steady::time_point> deadline) noexcept
     {
@@ -1369,12 +1389,17 @@ private:
         if (can_join() && is_held_by_caller())
             return true;
         if (can_join() && !is_after_writer(mine)) {
+            if (steady::now() - since_ < blindly_joinable)
+                return true;
+            // A later reader would have only the rest of the hold's limit, and a writer could enter while it reads.
+            if (has_limit())
+                return false;
             // A reader that came before this hold was asked for is ahead of the writers that wait behind the hold.
             // Otherwise each grant would serve only one reader, as long as writers keep coming.
             if (mine.begun_before != begun_)
                 return true;
             if (!can_ask_for_writer())
-                return mine.timeout_ms == 0 || steady::now() - since_ < blindly_joinable;
+                return mine.timeout_ms == 0;
             const steady::time_point latest = steady::now() + join_patience;
             const std::int64_t patience_ms = to_ms(std::min(deadline.value_or(latest), latest) - steady::now());
             guard.unlock();
@@ -1469,6 +1494,8 @@ private:
     std::uint64_t epoch_ = 0;
     /// How many acquires have begun in the library.
     std::uint64_t begun_ = 0;
+    /// The mode of the latest of them.
+    pl_mode mode_ = PL_MODE_EXCLUSIVE;
     want *first_ = nullptr;
     want *current_ = nullptr;
 };
@@ -1629,8 +1656,12 @@ public:
     /// destroyed before it runs. It can block, as release() does.
     [[PORTALOCK_ABI]] void unlock() noexcept { leave(); }
 
-    /// Locks together with other readers. Otherwise like lock(). While a writer waits, later readers wait
-    /// behind it, except a thread that already reads through this object.
+    /// Locks together with other readers. Otherwise like lock(). The readers of this object share one grant.
+    /// - In the first second of a grant, a reader joins it unless a writer of this object waits.
+    /// - After that, a reader waits behind every writer. With lock_options::hold_at_most() it also waits for the
+    ///   earlier readers, so that it loses at most one second of its limit. A single attempt fails instead.
+    /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. That
+    ///   does not apply after a read was released in another thread than its own.
     [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }
@@ -2163,6 +2194,9 @@ using lock = mutex;
 /// Owns one grant of a lock, a semaphore or a lock set, and releases it in its destructor. It never sees or ends a
 /// later hold of the same object, whichever thread uses it. Use it with fencing, and with lock_options::hold_at_most().
 ///
+/// By default the constructor throws errc::timeout after 5 s. To wait without a limit, as std::lock_guard does, write
+/// `portalock::hold_guard guard(lock, portalock::mode::exclusive, portalock::forever);`
+///
 /// Give a thread that can outlive the guard a copy of the token. The lock object has to outlive the guard, but may be
 /// moved. A guard that is empty or has released fails with errc::not_held.
 ///
@@ -2183,6 +2217,23 @@ public:
     {
         acquire(target, wanted, limit).store(ec);
     }
+
+#ifdef PORTALOCK_HAS_STOP_TOKEN
+    /// Acquires the lock, unless a stop is requested, or mutex::cancel() is called, before the lock is held. The guard is
+    /// then empty, so test it before the work. Every other failure throws, also the end of `limit`.
+    [[PORTALOCK_ABI]] hold_guard(mutex &target, mode wanted, timeout limit, std::stop_token token)
+    {
+        const detail::outcome done = acquire(target, wanted, limit, token);
+        if (!done.is(errc::cancelled))
+            done.check();
+    }
+    /// Like the constructor above, but sets `ec` in place of throwing. After a stop request, `ec` is errc::cancelled.
+    [[PORTALOCK_ABI]] hold_guard(
+        mutex &target, mode wanted, timeout limit, std::stop_token token, std::error_code &ec) noexcept
+    {
+        acquire(target, wanted, limit, token).store(ec);
+    }
+#endif
 
     /// Releases the lock like mutex::unlock(). Only release() reports a loss.
     [[PORTALOCK_ABI]] ~hold_guard() { leave(detail::leaving::plain); }
@@ -2231,6 +2282,16 @@ public:
         return own >= 0 && is_latest() ? std::optional(own) : std::nullopt;
     }
 
+    /// Like semaphore::slots(), for this grant.
+    [[PORTALOCK_ABI]] std::vector<int> slots() const
+    {
+        std::vector<int> all;
+        for (int own = 0; (own = pl_lock_slot_at(handle(), all.size())) >= 0;)
+            all.push_back(own);
+        // If the grant has ended meanwhile, the list is incomplete, or has slots of the next grant.
+        return slot() ? all : std::vector<int>();
+    }
+
     /// Like mutex::is_held(), for this grant.
     [[PORTALOCK_ABI]] bool is_held() const noexcept { return pl_hold_is_held(handle(), grant_.hold) && is_latest(); }
 
@@ -2271,6 +2332,22 @@ private:
     [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, mode wanted, timeout limit) noexcept
     {
         detail::want mine = target.want_of(static_cast<pl_mode>(wanted), limit);
+        return acquire(target, mine);
+    }
+
+#ifdef PORTALOCK_HAS_STOP_TOKEN
+    [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, mode wanted, timeout limit, std::stop_token &token) noexcept
+    {
+        if (!target.turns_)
+            return detail::outcome(PL_INVALID);
+        detail::want mine = target.want_of(static_cast<pl_mode>(wanted), limit);
+        std::stop_callback stop(token, [&target, &mine] { target.turns_->stop(mine); });
+        return acquire(target, mine);
+    }
+#endif
+
+    [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, detail::want &mine) noexcept
+    {
         mine.is_guarded = true;
         detail::outcome done = target.attempt(mine);
         if (done.ok()) {

@@ -1,6 +1,9 @@
 /// Owns one grant of a lock, a semaphore or a lock set, and releases it in its destructor. It never sees or ends a
 /// later hold of the same object, whichever thread uses it. Use it with fencing, and with lock_options::hold_at_most().
 ///
+/// By default the constructor throws errc::timeout after 5 s. To wait without a limit, as std::lock_guard does, write
+/// `portalock::hold_guard guard(lock, portalock::mode::exclusive, portalock::forever);`
+///
 /// Give a thread that can outlive the guard a copy of the token. The lock object has to outlive the guard, but may be
 /// moved. A guard that is empty or has released fails with errc::not_held.
 ///
@@ -21,6 +24,23 @@ public:
     {
         acquire(target, wanted, limit).store(ec);
     }
+
+#ifdef PORTALOCK_HAS_STOP_TOKEN
+    /// Acquires the lock, unless a stop is requested, or mutex::cancel() is called, before the lock is held. The guard is
+    /// then empty, so test it before the work. Every other failure throws, also the end of `limit`.
+    [[PORTALOCK_ABI]] hold_guard(mutex &target, mode wanted, timeout limit, std::stop_token token)
+    {
+        const detail::outcome done = acquire(target, wanted, limit, token);
+        if (!done.is(errc::cancelled))
+            done.check();
+    }
+    /// Like the constructor above, but sets `ec` in place of throwing. After a stop request, `ec` is errc::cancelled.
+    [[PORTALOCK_ABI]] hold_guard(
+        mutex &target, mode wanted, timeout limit, std::stop_token token, std::error_code &ec) noexcept
+    {
+        acquire(target, wanted, limit, token).store(ec);
+    }
+#endif
 
     /// Releases the lock like mutex::unlock(). Only release() reports a loss.
     [[PORTALOCK_ABI]] ~hold_guard() { leave(detail::leaving::plain); }
@@ -69,6 +89,16 @@ public:
         return own >= 0 && is_latest() ? std::optional(own) : std::nullopt;
     }
 
+    /// Like semaphore::slots(), for this grant.
+    [[PORTALOCK_ABI]] std::vector<int> slots() const
+    {
+        std::vector<int> all;
+        for (int own = 0; (own = pl_lock_slot_at(handle(), all.size())) >= 0;)
+            all.push_back(own);
+        // If the grant has ended meanwhile, the list is incomplete, or has slots of the next grant.
+        return slot() ? all : std::vector<int>();
+    }
+
     /// Like mutex::is_held(), for this grant.
     [[PORTALOCK_ABI]] bool is_held() const noexcept { return pl_hold_is_held(handle(), grant_.hold) && is_latest(); }
 
@@ -109,6 +139,22 @@ private:
     [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, mode wanted, timeout limit) noexcept
     {
         detail::want mine = target.want_of(static_cast<pl_mode>(wanted), limit);
+        return acquire(target, mine);
+    }
+
+#ifdef PORTALOCK_HAS_STOP_TOKEN
+    [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, mode wanted, timeout limit, std::stop_token &token) noexcept
+    {
+        if (!target.turns_)
+            return detail::outcome(PL_INVALID);
+        detail::want mine = target.want_of(static_cast<pl_mode>(wanted), limit);
+        std::stop_callback stop(token, [&target, &mine] { target.turns_->stop(mine); });
+        return acquire(target, mine);
+    }
+#endif
+
+    [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, detail::want &mine) noexcept
+    {
         mine.is_guarded = true;
         detail::outcome done = target.attempt(mine);
         if (done.ok()) {

@@ -45,7 +45,7 @@ static void a_late_child_never_gets_a_newer_token(portalock::lock &&lock)
     CHECK(token_of(next) > token || may_be_over(begun));
     THROWS(not_held, lock.fencing_token());
     in_a_thread([&] {
-        CHECK(token_of(hung) == token && !hung.is_held() && !hung.slot());
+        CHECK(token_of(hung) == token && !hung.is_held() && !hung.slot() && hung.slots().empty());
         THROWS(lost, hung.check());
         THROWS(lost, hung.verify(60s));
         THROWS(lost, hung.release());
@@ -89,6 +89,42 @@ static void a_guard_owns_its_grant(const portalock::client &client)
     portalock::lock empty;
     THROWS(invalid, hold_guard{empty});
 }
+
+static void a_guard_has_all_slots_of_its_grant(portalock::semaphore &&pair)
+{
+    hold_guard first(pair);
+    CHECK((first.slots() == std::vector{0, 1}));
+    pair.unlock();
+    hold_guard second(pair);
+    CHECK(first.slots().empty() && second.slots().size() == 2);
+    second.release();
+    CHECK(second.slots().empty());
+}
+
+#ifdef PORTALOCK_HAS_STOP_TOKEN
+static void a_stop_leaves_the_guard_empty(const portalock::client &client)
+{
+    portalock::lock lock(client, "stop", patient()), rival(client, "stop", patient()), empty;
+    std::stop_source source;
+    const std::stop_token token = source.get_token();
+    hold_guard holder(lock, mode::exclusive, portalock::forever, token);
+    CHECK(holder.is_held() && holder.fencing_token() == 1 && holder.slots().empty());
+    THROWS(timeout, hold_guard(rival, mode::exclusive, 10ms, token));
+    THROWS(invalid, hold_guard(empty, mode::exclusive, portalock::forever, token));
+
+    std::thread standby([&] { CHECK(!hold_guard(rival, mode::exclusive, portalock::forever, token)); });
+    while (client.probe_holders("stop", 60s).size() < 2)
+        std::this_thread::sleep_for(1ms);
+    source.request_stop();
+    standby.join();
+    CHECK(holder.is_held());
+    holder.release();
+
+    std::error_code ec;
+    CHECK(!hold_guard(rival, mode::exclusive, portalock::forever, token, ec) && ec == portalock::errc::cancelled);
+    CHECK(hold_guard(rival, mode::exclusive, portalock::forever, std::stop_token(), ec) && !ec);
+}
+#endif
 
 static void a_guard_releases_only_once(portalock::lock &&lock)
 {
@@ -188,6 +224,10 @@ try {
     CHECK(argc == 2);
     const portalock::client client(argv[1]);
     a_guard_owns_its_grant(client);
+    a_guard_has_all_slots_of_its_grant({client, "pair", 2, patient().take(2)});
+#ifdef PORTALOCK_HAS_STOP_TOKEN
+    a_stop_leaves_the_guard_empty(client);
+#endif
     a_guard_releases_only_once({client, "once", patient()});
     only_the_holder_is_told_of_reentrancy({client, "busy", patient()});
     a_new_thread_is_not_taken_for_one_that_has_ended({client, "ended", patient()});

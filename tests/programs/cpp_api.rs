@@ -93,7 +93,7 @@ fn threads_get_past_a_hung_holder_and_a_short_list_says_so() {
 
 #[test]
 fn a_guard_keeps_to_its_own_grant_and_a_missed_unlock_is_forgiven() {
-    run_program(CLANG, "c++17", &[], "tests/cpp/guards.cpp");
+    run_program(CLANG, "c++20", &[], "tests/cpp/guards.cpp");
 }
 
 #[test]
