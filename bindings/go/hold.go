@@ -7,6 +7,7 @@ import "C"
 import (
 	"context"
 	"runtime"
+	"sync"
 	"unsafe"
 )
 
@@ -22,6 +23,9 @@ type Hold struct {
 	slots []int
 	// True if the Mutex was made for this grant alone, so that the release has to close it.
 	ownsMutex bool
+	// Held during each release of this grant. A second release fails at once, and its caller may then close the Mutex.
+	// Without releaseMu, that could free the handle before the first release has reached the library.
+	releaseMu sync.Mutex
 	// The Hold that HoldOf found before this one was added to the context.
 	outer *Hold
 }
@@ -91,6 +95,8 @@ func (h *Hold) ReleaseUnused() error { return h.release(true) }
 
 func (h *Hold) release(unused bool) error {
 	defer runtime.KeepAlive(h.mutex)
+	h.releaseMu.Lock()
+	defer h.releaseMu.Unlock()
 	if h.ownsMutex {
 		defer h.mutex.Close()
 	}

@@ -199,7 +199,8 @@ func (m *Mutex) slots() ([]int, error) {
 // Slots returns all slots of [WithTake], in their order.
 func (p *Permit) Slots() []int { return p.hold.Slots() }
 
-// Release gives the permit back, as [Mutex.Unlock] does. A second call fails with [ErrClosed].
+// Release gives the permit back, as [Mutex.Unlock] does. A second call fails with [ErrClosed]. If it
+// comes during the first, it waits for the end of that call.
 func (p *Permit) Release() error { return p.hold.Release() }
 
 // ReleaseUnused gives the permit and its period back, as [Mutex.UnlockUnused] does.

@@ -66,6 +66,8 @@ func (m *Mutex) with(
 	defer func() {
 		close(left)
 		cancel(nil)
+		hold.releaseMu.Lock()
+		defer hold.releaseMu.Unlock()
 		err = joined(m.core.unlock(releaseCall{own: held}), err)
 	}()
 	return held, f(inner)
