@@ -97,8 +97,9 @@ pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error
 ///
 /// Sends nothing until a writer has come. From then on each call asks the server, until an answer shows that no writer
 /// waits. A single attempt, or one with `fail_when_locked`, does not wait. A writer that has given up counts until the
-/// server has seen it leave, and one that hangs until its session timeout and grace have passed. An attempt of
-/// portalocker does not name its mode, and counts as a waiting writer for twice the unavailable timeout.
+/// server has seen it leave, and one that hangs until its session timeout and grace have passed. If it hangs behind four
+/// other writers, it can count for twice the unavailable timeout plus 4.5 s. An attempt of portalocker does not name its
+/// mode, and counts as a waiting writer for twice the unavailable timeout.
 ///
 /// @param lock        the lock
 /// @param timeout_ms  how long to wait for the server, at most a year; a negative time counts as 0

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use portalock::protocol::Names;
 use portalock::{Client, Lock, Mode, Status, Wait};
 
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, client, lock, lone_lock, sharing_client, status};
+use crate::{LONG, client, lock, lone_lock, ms, sharing_client, status};
 
 const NAME: &str = "catalogue";
 
@@ -114,6 +115,36 @@ fn a_writer_that_hangs_stops_counting() {
     assert!(learns(&reader, false));
     writer.cont();
     assert!(learns(&reader, true));
+}
+
+#[test]
+fn a_writer_in_the_line_waits_behind_four_that_hang() {
+    let server = Server::start();
+    let readers = [reading(&client(&server.url())), reading(&sharing_client(&server.url()))];
+    let all_learn = |writer_waits| readers.iter().all(|reader| learns(reader, writer_waits));
+    let seats = Names::new(NAME).unwrap().seats().to_string();
+    let mut hung = Vec::new();
+    for seated in 1..=4 {
+        let mut writer = Worker::spawn_with(&server.url(), NAME, &["session_ms=2000"]);
+        writer.tell("x 600000");
+        assert!(wait_until(LONG, || server.members(&seats) == seated));
+        hung.push(writer);
+    }
+    assert!(all_learn(true));
+    for writer in &hung {
+        writer.stop();
+    }
+    assert!(all_learn(false));
+
+    // An observer's ping differs from a liveness check only in its token, and is no sign of a writer.
+    let observer = client(&server.url());
+    assert!(wait_until(LONG, || status(observer.holders(NAME, ms(300))) == Status::Unclear));
+    assert!(!says_unanswered(&server, &readers[0]));
+
+    let healthy = waiting(&client(&server.url()));
+    assert!(all_learn(true));
+    healthy.cancel();
+    assert!(all_learn(false));
 }
 
 #[test]

@@ -251,28 +251,39 @@ impl LockCore {
         let no_writer_at = inner.no_writer_at;
         drop(inner);
         let Some(connection) = connection else { return false };
-        match connection.writer_sign(&self.names) {
-            Some(WriterSign::Waits) => true,
-            Some(WriterSign::Pinged(at)) if Some(at) >= no_writer_at => {
-                let asked = Instant::now();
-                let waits = self.counts_writers(&connection, timeout).unwrap_or(true);
-                if !waits {
-                    self.inner().no_writer_at = Some(asked);
-                }
-                waits
-            }
-            _ => false,
+        // Read the clock before the sign. Otherwise a writer that pings in between could be missed by a count of only the line, and
+        // its ping would still pass for older than that count.
+        let asked = Instant::now();
+        let (writers, line) = (self.names.mode_channel(Mode::Exclusive), self.names.line());
+        let (pinged_at, channels) = match connection.writer_sign(&self.names) {
+            None => return false,
+            Some(WriterSign::Waits) => return true,
+            Some(WriterSign::Pinged(at)) => (at, [writers, line].into()),
+            Some(WriterSign::PingedFromLine(at)) => (at, [line].into()),
+        };
+        if Some(pinged_at) < no_writer_at {
+            return false;
         }
+        let count = Question::Count { channels, keys: Vec::new(), is_of_crowd: false };
+        let waits = self.counts_writers(&connection, count, timeout).unwrap_or(true);
+        if !waits {
+            self.inner().no_writer_at = Some(asked);
+        }
+        waits
     }
 
-    /// Whether the server counts a writer on the lock channel or in the line. `None` without an answer.
-    fn counts_writers(&self, connection: &Connection, timeout: Duration) -> Option<bool> {
-        let channels = [self.names.mode_channel(Mode::Exclusive), self.names.line()].into();
+    /// Whether the server counts a subscriber on any of the channels that `count` names. `None` without an answer.
+    fn counts_writers(
+        &self,
+        connection: &Connection,
+        count: Question,
+        timeout: Duration,
+    ) -> Option<bool> {
         let (sender, answer) = Oneshot::with_sender();
         let inquirer: Arc<dyn Inquirer> = Arc::new(Count(Mutex::new(Some(sender))));
         connection.inquire(Inquiry {
             gate: self.names.clone(),
-            question: Question::Count { channels, keys: Vec::new(), is_of_crowd: false },
+            question: count,
             inquirer: Some(Arc::downgrade(&inquirer)),
         });
         answer.wait_for(timeout)
