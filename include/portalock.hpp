@@ -29,6 +29,11 @@
 #ifndef PORTALOCK_HPP
 #define PORTALOCK_HPP
 
+// A compiler goes on after an #error. So the rest is left out, or its errors would bury this one.
+#if !defined(__cplusplus) || __cplusplus < 201703L
+#error "portalock.hpp needs C++17 or newer: compile with -std=c++17, or use the C interface of portalock.h"
+#else
+
 #include <portalock.h>
 
 #include <unistd.h>
@@ -1252,9 +1257,11 @@ private:
     {
         readers_--;
         const auto listed = lockers_.find(locker);
-        if (listed == lockers_.end())
+        if (locker != this_thread_mark())
+            lockers_.erase(locker);
+        else if (listed == lockers_.end())
             lockers_.clear();
-        else if (locker != this_thread_mark() || --listed->second == 0)
+        else if (--listed->second == 0)
             lockers_.erase(listed);
     }
 
@@ -2219,8 +2226,8 @@ public:
     }
 
 #ifdef PORTALOCK_HAS_STOP_TOKEN
-    /// Acquires the lock, unless a stop is requested, or mutex::cancel() is called, before the lock is held. The guard is
-    /// then empty, so test it before the work. Every other failure throws, also the end of `limit`.
+    /// Acquires the lock, unless a stop is requested, or mutex::cancel() is called, before the lock is held. The guard
+    /// is then empty, so test it before the work. Every other failure throws, also the end of `limit`.
     [[PORTALOCK_ABI]] hold_guard(mutex &target, mode wanted, timeout limit, std::stop_token token)
     {
         const detail::outcome done = acquire(target, wanted, limit, token);
@@ -2336,7 +2343,8 @@ private:
     }
 
 #ifdef PORTALOCK_HAS_STOP_TOKEN
-    [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, mode wanted, timeout limit, std::stop_token &token) noexcept
+    [[PORTALOCK_ABI]] detail::outcome acquire(
+        mutex &target, mode wanted, timeout limit, std::stop_token &token) noexcept
     {
         if (!target.turns_)
             return detail::outcome(PL_INVALID);
@@ -3320,4 +3328,5 @@ inline std::string_view version() noexcept { return pl_version(); }
 
 } // namespace portalock
 
+#endif /* C++17 */
 #endif /* PORTALOCK_HPP */

@@ -29,6 +29,11 @@
 #ifndef PORTALOCK_HPP
 #define PORTALOCK_HPP
 
+// A compiler goes on after an #error. So the rest is left out, or its errors would bury this one.
+#if !defined(__cplusplus) || __cplusplus < 201703L
+#error "portalock.hpp needs C++17 or newer: compile with -std=c++17, or use the C interface of portalock.h"
+#else
+
 #include <portalock.h>
 
 #include <unistd.h>
@@ -138,4 +143,5 @@ namespace portalock {
 
 } // namespace portalock
 
+#endif /* C++17 */
 #endif /* PORTALOCK_HPP */

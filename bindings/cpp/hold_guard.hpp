@@ -26,8 +26,8 @@ public:
     }
 
 #ifdef PORTALOCK_HAS_STOP_TOKEN
-    /// Acquires the lock, unless a stop is requested, or mutex::cancel() is called, before the lock is held. The guard is
-    /// then empty, so test it before the work. Every other failure throws, also the end of `limit`.
+    /// Acquires the lock, unless a stop is requested, or mutex::cancel() is called, before the lock is held. The guard
+    /// is then empty, so test it before the work. Every other failure throws, also the end of `limit`.
     [[PORTALOCK_ABI]] hold_guard(mutex &target, mode wanted, timeout limit, std::stop_token token)
     {
         const detail::outcome done = acquire(target, wanted, limit, token);
@@ -143,7 +143,8 @@ private:
     }
 
 #ifdef PORTALOCK_HAS_STOP_TOKEN
-    [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, mode wanted, timeout limit, std::stop_token &token) noexcept
+    [[PORTALOCK_ABI]] detail::outcome acquire(
+        mutex &target, mode wanted, timeout limit, std::stop_token &token) noexcept
     {
         if (!target.turns_)
             return detail::outcome(PL_INVALID);

@@ -144,6 +144,25 @@ fn the_header_compiles_alone_and_twice_with_clang() {
     compile_with_all_standards("clang", "clang++");
 }
 
+#[test]
+fn without_cpp17_the_cpp_header_gives_one_error() {
+    for compiler in ["g++", "clang++"] {
+        for standard in ["c++98", "c++11", "c++14"] {
+            let outcome = Command::new(compiler)
+                .args(["-x", "c++", &format!("-std={standard}"), "-fsyntax-only", "-I"])
+                .arg(root().join("include"))
+                .arg(root().join("include/portalock.hpp"))
+                .env("LC_ALL", "C")
+                .output()
+                .unwrap_or_else(|error| panic!("{compiler} cannot be run: {error}"));
+            let words = String::from_utf8_lossy(&outcome.stderr);
+            let errors: Vec<_> = words.lines().filter(|line| line.contains("error: ")).collect();
+            assert_eq!(errors.len(), 1, "{compiler} {standard}: {words}");
+            assert!(errors[0].contains("needs C++17"), "{compiler} {standard}: {words}");
+        }
+    }
+}
+
 /// Each compiler uses each standard and each set of flags.
 #[test]
 fn the_cpp_header_can_be_included_alone_and_in_two_files() {
