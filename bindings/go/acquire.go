@@ -203,7 +203,8 @@ func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode) (bool, error) 
 	return false, c.refuse(ctx)
 }
 
-// passGate passes the gate if it is open, and notes the mode in the same step. Otherwise it returns the result of ending.
+// passGate passes the gate if it is open, and notes the mode in the same step. Otherwise it returns the result of
+// ending.
 func (c *mutexCore) passGate(mode C.pl_mode) (passed bool, ending <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,6 +15,9 @@ import (
 // methods of [Mutex] cannot promise that, so use a Hold with [WithFencing] and [WithHoldAtMost]. All goroutines can use
 // the same Hold.
 //
+// Release a Hold even after its loss. Until then its Mutex is in use: the next acquire waits, or is refused. Only
+// [WithHoldAtMost] ends that without a release.
+//
 // [Mutex.Acquire] and [Semaphore.AcquireHold] return a Hold, and [HoldOf] finds that of [Mutex.WithLock].
 type Hold struct {
 	mutex *Mutex
@@ -31,7 +34,7 @@ type Hold struct {
 }
 
 // Acquire is like [Mutex.Lock], and returns the Hold of the grant. [Mutex.Unlock] does not release it: call
-// [Hold.Release].
+// [Hold.Release]. Do that after a loss too, before the next acquire, which would otherwise wait for that release.
 func (m *Mutex) Acquire(ctx context.Context) (*Hold, error) {
 	return m.acquire(ctx, C.PL_MODE_EXCLUSIVE, forHandle)
 }
@@ -42,12 +45,21 @@ func (m *Mutex) RAcquire(ctx context.Context) (*Hold, error) {
 }
 
 // TryAcquire is [Mutex.Acquire] with one attempt, as in [Mutex.TryLock]. It returns nil without an error if another
-// holder or waiter comes first.
+// holder or waiter comes first, so check the Hold as well as the error:
+//
+//	hold, err := mutex.TryAcquire(ctx)
+//	if err != nil {
+//		return err
+//	}
+//	if hold == nil {
+//		return nil // the lock is busy
+//	}
+//	defer hold.Release()
 func (m *Mutex) TryAcquire(ctx context.Context) (*Hold, error) {
 	return m.tryAcquire(ctx, C.PL_MODE_EXCLUSIVE)
 }
 
-// TryRAcquire is [Mutex.TryAcquire] for a reader.
+// TryRAcquire is [Mutex.TryAcquire] for a reader. It too returns nil without an error if the lock is busy.
 func (m *Mutex) TryRAcquire(ctx context.Context) (*Hold, error) {
 	return m.tryAcquire(ctx, C.PL_MODE_SHARED)
 }

@@ -59,7 +59,9 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 	return set, nil
 }
 
-// FencingTokenOf is [Mutex.FencingToken] for one name of a lock set, with the same risk. Prefer [Hold.FencingTokenOf].
+// FencingTokenOf is [Mutex.FencingToken] for one name of a lock set.
+//
+// Deprecated: Use [Hold.FencingTokenOf]. Here a goroutine that asks late can get the token of the next holder.
 func (m *Mutex) FencingTokenOf(name string) (uint64, error) {
 	defer runtime.KeepAlive(m)
 	return m.core.token(nil, &name)

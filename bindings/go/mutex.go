@@ -125,8 +125,10 @@ func (m *Mutex) Held() bool {
 	return m.core.held != nil && m.core.tell(bool(C.pl_lock_is_held(m.core.handle)))
 }
 
-// FencingToken is [Hold.FencingToken] for the grant that is held at present. Prefer that method: here a goroutine
-// that asks late, such as the child of a hung job, can get the token of the next holder. Its write then passes the fence.
+// FencingToken is [Hold.FencingToken] for the grant that is held at present.
+//
+// Deprecated: Use [Hold.FencingToken], with the Hold of [Mutex.Acquire] or [HoldOf]. Here a goroutine that asks late,
+// such as the child of a hung job, can get the token of the next holder. Its write then passes the fence.
 func (m *Mutex) FencingToken() (uint64, error) {
 	defer runtime.KeepAlive(m)
 	return m.core.token(nil, nil)

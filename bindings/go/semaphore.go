@@ -71,7 +71,8 @@ func (s *Semaphore) Acquire(ctx context.Context) (*Permit, error) {
 	return permitOf(s.AcquireHold(ctx))
 }
 
-// TryAcquire makes one attempt. It returns nil without an error if no permit is free.
+// TryAcquire makes one attempt. It returns nil without an error if no permit is free, so check the Permit
+// as well as the error.
 func (s *Semaphore) TryAcquire(ctx context.Context) (*Permit, error) {
 	return permitOf(s.TryAcquireHold(ctx))
 }
@@ -88,7 +89,8 @@ func (s *Semaphore) AcquireHold(ctx context.Context) (*Hold, error) {
 	return s.acquire(ctx, (*Mutex).Acquire)
 }
 
-// TryAcquireHold is like [Semaphore.TryAcquire], and returns the permit as a [Hold].
+// TryAcquireHold is like [Semaphore.TryAcquire], and returns the permit as a [Hold]. It returns nil without an error
+// if no permit is free.
 func (s *Semaphore) TryAcquireHold(ctx context.Context) (*Hold, error) {
 	return s.acquire(ctx, (*Mutex).TryAcquire)
 }
@@ -213,4 +215,4 @@ func (p *Permit) Lost() <-chan struct{} { return p.mutex.Lost() }
 func (p *Permit) Held() bool { return p.mutex.Held() }
 
 // FencingToken is [Hold.FencingToken] for the permit. Each slot has tokens of its own, and this one belongs to Slot.
-func (p *Permit) FencingToken() (uint64, error) { return p.mutex.FencingToken() }
+func (p *Permit) FencingToken() (uint64, error) { return p.hold.FencingToken() }
