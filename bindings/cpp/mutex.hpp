@@ -110,8 +110,12 @@ public:
     /// destroyed before it runs. It can block, as release() does.
     [[PORTALOCK_ABI]] void unlock() noexcept { leave(); }
 
-    /// Locks together with other readers. Otherwise like lock(). While a writer waits, later readers wait
-    /// behind it, except a thread that already reads through this object.
+    /// Locks together with other readers. Otherwise like lock(). The readers of this object share one grant.
+    /// - In the first second of a grant, a reader joins it unless a writer of this object waits.
+    /// - After that, a reader waits behind every writer. With lock_options::hold_at_most() it also waits for the
+    ///   earlier readers, so that it loses at most one second of its limit. A single attempt fails instead.
+    /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. That
+    ///   does not apply after a read was released in another thread than its own.
     [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }

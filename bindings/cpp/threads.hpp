@@ -314,7 +314,7 @@ private:
         const bool awaits_limit = watches_limit && steady::now() < limit_ends;
         if (watches_limit)
             wake_by(awaits_limit ? limit_ends : grace_ends_);
-        if (wants_to_join(mine) && (first_ == &mine || is_held_by_caller()))
+        if (impatient_ || (wants_to_join(mine) && (first_ == &mine || is_held_by_caller())))
             wake_by(steady::now() + join_retry);
         if (until)
             mine.woken.wait_until(guard, *until);
@@ -335,13 +335,17 @@ private:
             (mine.is_guarded ? guarded_ : owed_).add(hold_);
     }
 
-    /// A thread that has not locked could unlock for any reader. They all stay listed then, because a reader that is
-    /// taken for a newcomer would wait for a writer that waits for it.
+    /// A thread that hands its reads to other threads must not stay listed, or it could go on joining while a writer
+    /// waits. An unlock by a thread that is not listed could be for any of the readers, so it clears the list.
     void remove_reader(thread_mark locker) noexcept
     {
         readers_--;
         const auto listed = lockers_.find(locker);
-        if (listed != lockers_.end() && --listed->second == 0)
+        if (locker != this_thread_mark())
+            lockers_.erase(locker);
+        else if (listed == lockers_.end())
+            lockers_.clear();
+        else if (--listed->second == 0)
             lockers_.erase(listed);
     }
 
@@ -373,7 +377,8 @@ private:
     /// How often a reader asks whether the writer before it still waits, and how long it waits for the answer.
     static constexpr std::chrono::milliseconds join_retry{100};
     static constexpr std::chrono::milliseconds join_patience{1000};
-    /// How long after a grant readers may join it, if the library is too old to say whether a writer waits.
+    /// For this long after a grant, readers join it even if a writer of another object waits. So a reader can wait for
+    /// a helper thread's read. It is also the most that a reader loses of its `hold_at_most`.
     static constexpr std::chrono::seconds blindly_joinable{1};
 
     static constexpr const char *held_by_caller = "this thread holds the lock already; locks are not reentrant";
@@ -388,12 +393,13 @@ private:
         mine.begun_before = begun_;
         queue(mine);
         bool in_time = is_over();
-        const bool waits = !in_time && mine.timeout_ms != 0 && !impatient_;
+        const bool waits = !in_time && may_wait(mine);
         // A cancel may have come while is_over() had the mutex unlocked.
-        while (waits && !in_time && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
+        while (!in_time && may_wait(mine) && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
             await_change(mine, guard, deadline);
             in_time = is_over();
         }
+        const pl_status failure = !in_time && may_wait(mine) ? PL_TIMEOUT : PL_LOCKED;
         leave_queue(mine);
         if (waits)
             mine.waited_us = std::chrono::ceil<std::chrono::microseconds>(steady::now() - begun).count();
@@ -402,7 +408,17 @@ private:
             mine.timeout_ms = std::max<std::int64_t>(to_ms(*deadline - steady::now()), 1);
         if (is_cancelled(mine))
             return outcome(PL_CANCELLED);
-        return in_time ? outcome() : refusal(mine, waits ? PL_TIMEOUT : PL_LOCKED);
+        return in_time ? outcome() : refusal(mine, failure);
+    }
+
+    /// With `fail_when_locked`, a reader still waits while another reader acquires or releases, because readers do not
+    /// conflict. That takes a few round trips, unless the server cannot be used.
+    bool may_wait(const want &mine) const noexcept
+    {
+        if (mine.timeout_ms == 0 || !impatient_)
+            return mine.timeout_ms != 0;
+        const bool is_behind_reader = phase_ == phase::idle || (phase_ == phase::changing && mode_ == PL_MODE_SHARED);
+        return mine.mode == PL_MODE_SHARED && is_behind_reader && ask(pl_lock_outage, handle()).ok();
     }
 
     /// Returns why a caller has not got its turn.
@@ -414,7 +430,11 @@ private:
             return outage;
         if (is_held_by_caller())
             return outcome::saying(status, held_by_caller);
-        if (wants_to_join(mine) && pl_hold_is_held(handle(), hold_))
+        const bool others_read = wants_to_join(mine) && pl_hold_is_held(handle(), hold_);
+        if (others_read && has_limit() && steady::now() - since_ >= blindly_joinable)
+            return outcome::saying(status, "the lock is in use: other threads read, and have used a part of "
+                                           "hold_at_most; give each reader a lock object of its own");
+        if (others_read)
             return outcome::saying(status, "the lock is in use: other threads read, and a writer seems to wait");
         if (is_counted(hold_))
             return outcome::saying(status, "the lock is in use: another thread of this process holds it");
@@ -425,6 +445,7 @@ private:
     outcome enter(want &mine, std::unique_lock<std::mutex> &guard) noexcept
     {
         begun_++;
+        mode_ = mine.mode;
         phase_ = phase::changing;
         current_ = &mine;
         guard.unlock();
@@ -448,8 +469,9 @@ private:
         return granted;
     }
 
-    /// Returns whether this waiter may acquire, or join the readers. A reader joins unless a writer waits, of this
-    /// object or of another. Unlocks the mutex while it asks the library, which may have to ask the server.
+    /// Returns whether this waiter may acquire, or join the readers. A reader does not pass a writer of this object, and
+    /// after `blindly_joinable` none of another object. Unlocks the mutex while it asks the library, which may have to
+    /// ask the server.
     bool may_enter(
         const want &mine, std::unique_lock<std::mutex> &guard, std::optional<steady::time_point> deadline) noexcept
     {
@@ -458,12 +480,17 @@ private:
         if (can_join() && is_held_by_caller())
             return true;
         if (can_join() && !is_after_writer(mine)) {
+            if (steady::now() - since_ < blindly_joinable)
+                return true;
+            // A later reader would have only the rest of the hold's limit, and a writer could enter while it reads.
+            if (has_limit())
+                return false;
             // A reader that came before this hold was asked for is ahead of the writers that wait behind the hold.
             // Otherwise each grant would serve only one reader, as long as writers keep coming.
             if (mine.begun_before != begun_)
                 return true;
             if (!can_ask_for_writer())
-                return mine.timeout_ms == 0 || steady::now() - since_ < blindly_joinable;
+                return mine.timeout_ms == 0;
             const steady::time_point latest = steady::now() + join_patience;
             const std::int64_t patience_ms = to_ms(std::min(deadline.value_or(latest), latest) - steady::now());
             guard.unlock();
@@ -558,6 +585,8 @@ private:
     std::uint64_t epoch_ = 0;
     /// How many acquires have begun in the library.
     std::uint64_t begun_ = 0;
+    /// The mode of the latest of them.
+    pl_mode mode_ = PL_MODE_EXCLUSIVE;
     want *first_ = nullptr;
     want *current_ = nullptr;
 };

@@ -34,6 +34,20 @@ static void a_reader_joins_an_old_hold(portalock::lock &&lock)
     CHECK(start([&] { return std::shared_lock(lock, 60s).owns_lock(); }).get());
 }
 
+// Otherwise a reader that waits for the read of a helper thread would deadlock with the writer.
+static void a_reader_joins_a_new_hold_although_a_writer_waits(const portalock::client &client, const portalock::client &other)
+{
+    portalock::lock readers = lock_of(client, "new"), writer = lock_of(other, "new");
+    const auto begun = std::chrono::steady_clock::now();
+    std::shared_lock first(readers);
+    auto written = start([&] { const std::lock_guard guard(writer); });
+    await([&] { return other.probe_holders("new", 60s).size() == 2; });
+    const bool has_joined = another_thread_joins(readers);
+    CHECK(has_joined || std::chrono::steady_clock::now() - begun >= 1s);
+    first.unlock();
+    written.get();
+}
+
 #ifdef PORTALOCK_HAS_STOP_TOKEN
 // `writer` is the object of the readers, or another one.
 static void readers_wait_while_a_writer_does(portalock::lock &readers, portalock::lock &writer)
@@ -132,6 +146,7 @@ try {
     CHECK(argc == 2);
     const portalock::client own(argv[1]), sharing(argv[1], portalock::client_options().shared_connection());
     a_reader_joins_an_old_hold(lock_of(own, "old"));
+    a_reader_joins_a_new_hold_although_a_writer_waits(own, sharing);
 #ifdef PORTALOCK_HAS_STOP_TOKEN
     readers_see_writers_of_every_object(own, sharing);
     readers_see_writers_of_every_object(sharing, own);
