@@ -7,6 +7,9 @@ cmd_soak() {
     tests) soak_tests "${2:-3}" ;;
     times) soak_times "${@:2}" ;;
     sim) "${CORE[@]}" --test sim soak -- --ignored --nocapture ;;
+    threads)
+        PORTALOCK_JUDGE_SECONDS=${PORTALOCK_JUDGE_SECONDS:-600} cargo test "${FEATURES[@]}" --test programs judge::
+        ;;
     chaos)
         cargo test "${FEATURES[@]}" --test chaos failovers:: -- --ignored --nocapture || return
         PORTALOCK_CHAOS_SECONDS=${PORTALOCK_CHAOS_SECONDS:-1800} \
@@ -25,6 +28,7 @@ cmd_soak() {
         ./dev soak times || code=1
         cmd_soak load || code=1
         cmd_soak sim || code=1
+        cmd_soak threads || code=1
         cmd_soak chaos || code=1
         return "$code"
         ;;

@@ -17,45 +17,6 @@ static void run(int count, const std::function<void(int)> &what)
         thread.join();
 }
 
-static void threads_take_turns_with_one_object(const pl::client &client)
-{
-    pl::lock shared(client, "turns"), elsewhere(client, "turns");
-    // Two lock objects exclude each other, but only a shared object orders memory accesses. So the counters are atomic.
-    std::atomic<int> inside{0}, entered{0};
-    run(6, [&](int number) {
-        for (int i = 0; i < 10; i++) {
-            std::lock_guard guard(number == 0 ? elsewhere : shared);
-            CHECK(++inside == 1);
-            entered++;
-            inside--;
-        }
-    });
-    CHECK(entered == 60);
-}
-
-static void readers_and_writers_take_turns(const pl::client &client)
-{
-    pl::lock shared(client, "mixed");
-    std::atomic<int> readers{0}, writers{0}, together{0};
-    run(6, [&](int number) {
-        for (int i = 0; i < 10; i++) {
-            if (number % 3 == 0) {
-                std::unique_lock guard(shared);
-                CHECK(++writers == 1 && readers == 0);
-                writers--;
-            } else {
-                std::shared_lock guard(shared);
-                if (++readers > 1)
-                    together++;
-                CHECK(writers == 0);
-                std::this_thread::sleep_for(1ms);
-                readers--;
-            }
-        }
-    });
-    CHECK(together > 0);
-}
-
 static void readers_of_one_object_hold_it_together(const pl::client &client)
 {
     pl::lock shared(client, "together"), writer(client, "together");
@@ -98,25 +59,6 @@ static void a_release_notices_a_closed_connection(const pl::client &client)
         AWAIT(told == 1);
         shared.on_lost(nullptr);
     }
-}
-
-// The readers always overlap. A writer of another lock object still gets its turn.
-static void overlapping_readers_do_not_starve_a_writer(const pl::client &client)
-{
-    pl::lock shared(client, "crowd"), writer(client, "crowd");
-    std::atomic<bool> over{false};
-    run(4, [&](int number) {
-        if (number == 0) {
-            std::this_thread::sleep_for(100ms);
-            CHECK(writer.try_lock_for(20s));
-            over = true;
-            writer.unlock();
-        }
-        while (!over) {
-            std::shared_lock guard(shared);
-            std::this_thread::sleep_for(std::chrono::milliseconds(3 * number));
-        }
-    });
 }
 
 static void a_thread_that_waits_for_another_times_out(const pl::client &client)
@@ -231,11 +173,8 @@ int main(int argc, char **argv)
 {
     CHECK(argc == 2);
     const pl::client client(argv[1]);
-    threads_take_turns_with_one_object(client);
-    readers_and_writers_take_turns(client);
     readers_of_one_object_hold_it_together(client);
     a_release_notices_a_closed_connection(client);
-    overlapping_readers_do_not_starve_a_writer(client);
     a_thread_that_waits_for_another_times_out(client);
     each_call_of_a_thread_has_one_outcome(pl::client(argv[1]));
     cancel_ends_all_waits(client);

@@ -13,5 +13,6 @@ mod daemons;
 mod examples;
 mod go;
 mod go_service;
+mod judge;
 mod ruby;
 mod system_calls;

@@ -1,0 +1,141 @@
+# frozen_string_literal: true
+
+# Runs the judge's programs with the gem. The arguments are the server's URL and the file with the programs.
+# tests/programs/judge describes that file, and the history that this prints.
+
+require "portalock"
+
+# One acquire, and then its hold.
+class Step
+  # What another thread raises to end an acquire.
+  class Cancel < StandardError; end
+
+  attr_reader :pause, :ending
+
+  def initialize(words, locks)
+    @id, pause, object, @mode, @wait, time, @style, work, @ending = words
+    @pause, @time, @work = [pause, time, work].map { |milliseconds| Integer(milliseconds) / 1000.0 }
+    @lock = locks.fetch(object)
+    @hold = nil
+    @is_released = false
+  end
+
+  def acquire
+    record("asks")
+    status = @wait == "cancel" ? cancellable { call(nil) } : status_of { call(@time) }
+    record("answer", status)
+    return false unless status == "ok"
+
+    @hold = @lock.hold if @style == "handle"
+    record_state
+    true
+  end
+
+  def work_and_release
+    sleep @work
+    record_state
+    record("releases")
+    record("released", status_of { (@hold || @lock).release })
+    @is_released = true
+  end
+
+  def use_stale_handle
+    return unless @hold && @is_released
+
+    record_token
+    record("again", status_of { @hold.release })
+  end
+
+  private
+
+  def record(event, value = nil)
+    $stdout.write("#{@id} #{Process.clock_gettime(Process::CLOCK_MONOTONIC, :microsecond)} #{event} #{value}\n")
+  end
+
+  def status_of
+    yield
+    "ok"
+  rescue Portalock::Error => e
+    e.status.to_s
+  rescue Cancel
+    "cancelled"
+  end
+
+  def call(timeout) = @lock.acquire(timeout:, shared: @mode == "read")
+
+  # The cancel may come only while the acquire waits. One that is too late is dropped.
+  def cancellable(&acquire)
+    Thread.handle_interrupt(Cancel => :never) do
+      timer = Thread.new(Thread.current) { |waiter| sleep(@time) && waiter.raise(Cancel) }
+      status_of { Thread.handle_interrupt(Cancel => :on_blocking) { acquire.call } }
+    ensure
+      timer.kill.join
+      status_of { Thread.handle_interrupt(Cancel => :immediate) { Thread.pass } }
+    end
+  end
+
+  def record_token
+    record("token", @hold.fencing_token)
+  rescue Portalock::NotHeld
+    record("token", 0)
+  end
+
+  def record_state
+    record_token if @hold
+    record("held", (@hold || @lock).held?)
+  end
+end
+
+# Threads that share one lock object, and a rival.
+class Program
+  def initialize(url, words)
+    name, limit, grace, fails_when_locked, shares_connection = words
+    options = { session_timeout: 60, grace: Integer(grace) / 1000.0, fencing: true }
+    client = Portalock::Client.new(url, shared_connection: shares_connection == "1")
+    own = client.lock(name, **options, hold_at_most: Integer(limit) / 1000.0,
+                                       fail_when_locked: fails_when_locked == "1")
+    @locks = { "own" => own, "rival" => Portalock::Client.new(url).lock(name, **options) }
+    @threads = []
+  end
+
+  def add_thread = @threads << []
+
+  def add_step(words) = @threads.last << Step.new(words, @locks)
+
+  def run
+    @threads[...-1].map { |steps| Thread.new { play(steps) } }.each(&:join)
+    play(@threads.last)
+  end
+
+  private
+
+  def play(steps)
+    previous = nil
+    workers = []
+    steps.each do |step|
+      sleep step.pause
+      next unless step.acquire
+
+      previous&.use_stale_handle
+      previous = step
+      workers << Thread.new { step.work_and_release } if step.ending == "hand"
+      step.work_and_release if step.ending == "release"
+    end
+    workers.each(&:join)
+  end
+end
+
+$stdout.sync = true
+url, file = ARGV
+programs = []
+File.foreach(file) do |line|
+  kind, *words = line.split
+  case kind
+  when "program" then programs << Program.new(url, words)
+  when "step" then programs.last.add_step(words)
+  else programs.last.add_thread
+  end
+end
+programs.map { |program| Thread.new { program.run } }.each(&:join)
+puts "done"
+$stdin.read

@@ -1,0 +1,263 @@
+//! Compares a history with what the manual promises. A slow machine only hides faults: each rule counts a delay between a call
+//! and its recorded time in favour of the binding.
+
+use super::history::{Attempt, MS, Time};
+use super::script::{GRACE, PATIENT, Script, Wait};
+
+/// For this long after a grant, readers of a C++ object join it whoever waits. They get only the rest of its limit.
+const JOINABLE: Time = 1_000 * MS;
+/// A release or a cancel may return before the server knows of it, and an acquire may reach the server late.
+const UNDER_WAY: Time = 1_000 * MS;
+/// Each earlier thread of the same object may have a turn, and the rival one after each of them. A thread that hands its reads
+/// on may also begin a few more, until the first of them ends.
+const MOST_OVERTAKERS: usize = 12;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Language {
+    Cpp,
+    Go,
+    Ruby,
+}
+
+/// A granted attempt.
+struct Hold<'a> {
+    attempt: &'a Attempt,
+    /// The library cannot have granted the lock before this time.
+    granted_after: Time,
+    /// Up to this time, the holder is certainly within its limit.
+    limit_ends: Time,
+    /// When the readers of the same object began to overlap without a gap.
+    joined_from: Time,
+}
+
+impl Hold<'_> {
+    fn begins(&self) -> Time {
+        self.attempt.answer.at
+    }
+
+    /// Up to this time, the holder is at work and within its limit.
+    fn ends(&self) -> Time {
+        self.attempt.releases.unwrap_or(Time::MAX).min(self.limit_ends)
+    }
+
+    /// Whether the hold lasted until its answer was recorded. Only then does that time give the order of the grants.
+    fn was_seen(&self) -> bool {
+        self.attempt.held.first().is_some_and(|(_, is_held)| *is_held)
+    }
+}
+
+fn conflict(one: &Attempt, other: &Attempt) -> bool {
+    one.number != other.number && (one.step.writes || other.step.writes)
+}
+
+fn share_an_object(one: &Attempt, other: &Attempt) -> bool {
+    one.number != other.number && one.step.is_rival == other.step.is_rival
+}
+
+pub struct Checker<'a> {
+    language: Language,
+    script: &'a Script,
+    attempts: &'a [Attempt],
+    /// In the order of their answers.
+    holds: Vec<Hold<'a>>,
+    faults: Vec<String>,
+}
+
+impl<'a> Checker<'a> {
+    /// Returns the promises that the history breaks. The attempts have to be in the order of their answers.
+    pub fn faults(language: Language, script: &'a Script, attempts: &'a [Attempt]) -> Vec<String> {
+        let mut checker =
+            Self { language, script, attempts, holds: Vec::new(), faults: Vec::new() };
+        for attempt in attempts.iter().filter(|attempt| attempt.answer.is_ok()) {
+            let hold = checker.hold_of(attempt);
+            checker.holds.push(hold);
+        }
+        checker.check_exclusion();
+        checker.check_losses();
+        checker.check_handles();
+        checker.check_refusals();
+        checker.check_turns();
+        checker.faults
+    }
+
+    fn limit_of(&self, attempt: &Attempt) -> Option<Time> {
+        if attempt.step.is_rival { None } else { self.script.limit.map(|limit| limit * MS) }
+    }
+
+    /// Whether this reader shares one grant with the other readers of its object.
+    fn joins(&self, attempt: &Attempt) -> bool {
+        self.language == Language::Cpp && !attempt.step.writes && !attempt.step.is_rival
+    }
+
+    /// Returns the time by which the attempt has stopped being in anybody's way.
+    fn leaves_at(&self, attempt: &Attempt) -> Time {
+        let expires = attempt.answer.at + self.limit_of(attempt).unwrap_or(0) + GRACE * MS;
+        match &attempt.released {
+            _ if !attempt.answer.is_ok() => attempt.answer.at,
+            Some(released) if released.is_ok() => released.at,
+            // An unlock that counts as a late one leaves its own hold until the limit.
+            Some(released) => released.at.max(expires),
+            None => expires,
+        }
+    }
+
+    /// Whether the thread of `attempt` still had the earlier hold when it asked.
+    fn is_nested_in(&self, attempt: &Attempt, earlier: &Attempt) -> bool {
+        earlier.step.thread == attempt.step.thread
+            && earlier.number < attempt.number
+            && earlier.answer.is_ok()
+            && self.leaves_at(earlier) > attempt.asked
+    }
+
+    fn hold_of(&self, attempt: &'a Attempt) -> Hold<'a> {
+        let mut granted_after = attempt.asked;
+        let mut joined_from = attempt.answer.at;
+        for earlier in &self.holds {
+            if conflict(attempt, earlier.attempt) && earlier.was_seen() {
+                granted_after = granted_after.max(earlier.ends().min(attempt.answer.at));
+            }
+            if self.joins(attempt) && self.joins(earlier.attempt) && earlier.ends() > attempt.asked
+            {
+                joined_from = joined_from.min(earlier.joined_from);
+            }
+        }
+        let mut lost = 0;
+        if self.joins(attempt) {
+            lost = JOINABLE;
+            // A thread that reads already joins at any time, so its inner read ends with the limit of the outer one.
+            for outer in self.holds.iter().filter(|hold| self.joins(hold.attempt)) {
+                if self.is_nested_in(attempt, outer.attempt) {
+                    granted_after = granted_after.min(outer.granted_after);
+                }
+            }
+        }
+        let limit_ends =
+            self.limit_of(attempt).map_or(Time::MAX, |limit| granted_after + limit - lost);
+        Hold { attempt, granted_after, limit_ends, joined_from }
+    }
+
+    fn check_exclusion(&mut self) {
+        for (at, first) in self.holds.iter().enumerate() {
+            for second in &self.holds[at + 1..] {
+                if conflict(first.attempt, second.attempt)
+                    && second.begins() < first.ends().min(second.ends())
+                {
+                    let (first, second) = (first.attempt.number, second.attempt.number);
+                    self.faults.push(format!("step {second} works beside step {first}"));
+                }
+            }
+        }
+    }
+
+    /// Whether an unlock may count for another hold: that of an earlier unlock that is late or missing.
+    fn is_in_doubt(&self, attempt: &Attempt) -> bool {
+        let is_late = |other: &&Hold| {
+            share_an_object(attempt, other.attempt)
+                && !other.attempt.step.has_handle
+                && other.begins() < attempt.answer.at
+                && !other.attempt.released.as_ref().is_some_and(|released| released.is_ok())
+        };
+        self.limit_of(attempt).is_some()
+            && !attempt.step.has_handle
+            && self.holds.iter().any(|other| is_late(&other))
+    }
+
+    fn check_losses(&mut self) {
+        for hold in &self.holds {
+            let attempt = hold.attempt;
+            let is_denied =
+                attempt.held.iter().any(|(at, is_held)| !is_held && *at < hold.limit_ends);
+            let has_failed = attempt
+                .released
+                .as_ref()
+                .is_some_and(|released| !released.is_ok() && released.at < hold.limit_ends);
+            if is_denied || has_failed && !self.is_in_doubt(attempt) {
+                self.faults
+                    .push(format!("step {} loses the lock within its limit", attempt.number));
+            }
+        }
+    }
+
+    fn check_handles(&mut self) {
+        let mut highest = 0;
+        for hold in &self.holds {
+            let Attempt { number, tokens, again, .. } = hold.attempt;
+            if again.as_ref().is_some_and(|again| again.is_ok()) {
+                self.faults.push(format!("the handle of step {number} releases twice"));
+            }
+            let Some(&own) = tokens.first() else { continue };
+            if tokens.iter().any(|token| ![0, own].contains(token)) {
+                self.faults.push(format!("the handle of step {number} gives another token"));
+            }
+            if hold.attempt.step.writes && hold.was_seen() {
+                if own <= highest {
+                    self.faults.push(format!("the token of step {number} has not risen"));
+                }
+                highest = own;
+            }
+        }
+    }
+
+    /// Whether a reader may be refused for the sake of another reader of the same object.
+    fn gives_way(&self, refused: &Attempt, other: &Attempt) -> bool {
+        let is_try = refused.step.wait == Wait::Try;
+        match self.language {
+            // A reader with a limit does not join an old hold. A try joins neither an acquire nor a release that is under way.
+            Language::Cpp => {
+                let is_at_work = other.answer.is_ok()
+                    && other.answer.at < refused.asked
+                    && other.releases.is_none_or(|at| at > refused.answer.at);
+                self.limit_of(refused).is_some() || is_try && !is_at_work
+            }
+            // Goroutines and threads hold an object one at a time.
+            Language::Go => is_try,
+            Language::Ruby => true,
+        }
+    }
+
+    fn has_obstacle(&self, refused: &Attempt) -> bool {
+        self.attempts.iter().any(|other| {
+            let is_there = other.asked < refused.answer.at
+                && refused.asked < self.leaves_at(other) + UNDER_WAY;
+            let is_first = share_an_object(refused, other) && self.gives_way(refused, other);
+            is_there && (conflict(refused, other) || is_first)
+        })
+    }
+
+    fn check_refusals(&mut self) {
+        for attempt in self.attempts {
+            let step = attempt.step;
+            let is_impatient = self.script.fails_when_locked && !step.is_rival;
+            let is_right = match attempt.answer.status.as_str() {
+                "ok" => true,
+                "locked" => (is_impatient || step.wait == Wait::Try) && self.has_obstacle(attempt),
+                // On a slow machine, a short acquire can run out of time at a free lock.
+                "timeout" | "unresponsive" => step.wait != Wait::Timeout(PATIENT),
+                "cancelled" => matches!(step.wait, Wait::CancelAfter(_)),
+                "active" => self.attempts.iter().any(|other| self.is_nested_in(attempt, other)),
+                _ => false,
+            };
+            if !is_right {
+                let (number, status) = (attempt.number, &attempt.answer.status);
+                self.faults.push(format!("step {number} is refused without a reason: {status}"));
+            }
+        }
+    }
+
+    fn check_turns(&mut self) {
+        for waiter in self.attempts {
+            let overtakes = |hold: &&Hold| {
+                let is_blind =
+                    self.joins(hold.attempt) && hold.attempt.asked < hold.joined_from + JOINABLE;
+                conflict(waiter, hold.attempt)
+                    && hold.attempt.asked > waiter.asked + UNDER_WAY
+                    && hold.begins() < waiter.answer.at
+                    && !is_blind
+            };
+            let count = self.holds.iter().filter(overtakes).count();
+            if count > MOST_OVERTAKERS {
+                self.faults.push(format!("step {} is overtaken {count} times", waiter.number));
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Shows that the checker notices each kind of fault.
+
+use super::checker::{Checker, Language};
+use super::history;
+use super::script::{Script, Step};
+
+const RIVAL: Step = Step { thread: 9, is_rival: true, ..Step::WRITE };
+const SECOND_READ: Step = Step { thread: 1, ..Step::READ };
+
+/// The events of a step that is granted at once. The times are milliseconds.
+fn works(step: usize, from: u64, until: u64) -> String {
+    format!(
+        "{step} {from} asks, {step} {from} answer ok, {step} {from} held true, \
+         {step} {until} releases, {step} {until} released ok, "
+    )
+}
+
+fn faults(language: Language, script: &Script, events: &str) -> Vec<String> {
+    let in_microseconds = |event: &str| {
+        let [step, time, rest] = event.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!() };
+        format!("{step} {time}000 {rest}")
+    };
+    let lines: Vec<_> = events.split_terminator(", ").map(in_microseconds).collect();
+    let lines: Vec<_> = lines.iter().map(String::as_str).collect();
+    Checker::faults(language, script, &history::read(script, &lines))
+}
+
+#[test]
+fn a_writer_beside_a_late_reader_is_a_fault_within_the_limit_of_that_reader() {
+    let steps = vec![Step::READ, SECOND_READ, RIVAL];
+    let script = Script { limit: Some(6_000), steps, ..Script::default() };
+    let with_writer_at =
+        |time| works(0, 0, 5_500) + &works(1, 5_000, 12_000) + &works(2, time, 13_000);
+    assert_eq!(
+        faults(Language::Cpp, &script, &with_writer_at(6_500)),
+        ["step 2 works beside step 1"]
+    );
+    assert!(faults(Language::Cpp, &script, &with_writer_at(10_500)).is_empty());
+    assert_eq!(faults(Language::Go, &script, &with_writer_at(10_500)).len(), 1);
+}
+
+#[test]
+fn a_loss_within_the_limit_is_a_fault() {
+    let script = Script { limit: Some(2_000), steps: vec![Step::WRITE], ..Script::default() };
+    let lost_at = |time| works(0, 0, 3_000) + &format!("0 {time} held false");
+    assert_eq!(
+        faults(Language::Go, &script, &lost_at(1_900)),
+        ["step 0 loses the lock within its limit"]
+    );
+    assert!(faults(Language::Go, &script, &lost_at(2_100)).is_empty());
+}
+
+#[test]
+fn a_reader_that_is_refused_for_a_reader_is_a_fault() {
+    let steps = vec![Step::READ, SECOND_READ];
+    let script = Script { fails_when_locked: true, steps, ..Script::default() };
+    let events = works(0, 0, 100) + "1 10 asks, 1 11 answer locked";
+    assert_eq!(
+        faults(Language::Go, &script, &events),
+        ["step 1 is refused without a reason: locked"]
+    );
+}
+
+#[test]
+fn a_writer_that_many_readers_overtake_is_a_fault() {
+    let mut steps = vec![RIVAL];
+    let mut events = "0 0 asks, 0 9000 answer ok, 0 9000 releases, 0 9000 released ok, ".to_owned();
+    for number in 1..=50 {
+        steps.push(Step::READ);
+        events += &works(number, 100 * number as u64, 100 * number as u64 + 300);
+    }
+    let script = Script { steps, ..Script::default() };
+    assert_eq!(faults(Language::Cpp, &script, &events), ["step 0 is overtaken 40 times"]);
+}
+
+#[test]
+fn a_handle_that_reaches_a_later_hold_is_a_fault() {
+    let script = Script { steps: vec![Step::WRITE; 2], ..Script::default() };
+    let events = works(0, 0, 10) + &works(1, 20, 30) + "0 1 token 7, 0 25 token 8, 0 26 again ok";
+    let expected =
+        ["the handle of step 0 releases twice", "the handle of step 0 gives another token"];
+    assert_eq!(faults(Language::Ruby, &script, &events), expected);
+}

@@ -1,0 +1,84 @@
+//! What an actor has recorded of one program. Each line is `SEED/STEP MICROSECONDS EVENT VALUE`.
+//!
+//! | event | value | its time is taken |
+//! | --- | --- | --- |
+//! | `asks` | | before the acquire |
+//! | `answer` | `ok`, or the name of the status | after it |
+//! | `held` | `true` or `false` | after the question, which comes before and after the work |
+//! | `token` | the handle's fencing token, or 0 | as `held`, and again while the thread has a later hold |
+//! | `releases` | | before the release |
+//! | `released` | as `answer` | after it |
+//! | `again` | as `answer` | after a second release of the handle, while the thread has a later hold |
+
+use super::script::{Script, Step};
+
+/// Microseconds on the actor's monotonic clock.
+pub type Time = u64;
+pub const MS: Time = 1_000;
+
+/// How a call has ended.
+#[derive(Clone, Default)]
+pub struct Outcome {
+    pub at: Time,
+    pub status: String,
+}
+
+impl Outcome {
+    pub fn is_ok(&self) -> bool {
+        self.status == "ok"
+    }
+}
+
+/// The events of one step.
+#[derive(Clone)]
+pub struct Attempt {
+    pub number: usize,
+    pub step: Step,
+    pub asked: Time,
+    pub answer: Outcome,
+    pub held: Vec<(Time, bool)>,
+    pub tokens: Vec<u64>,
+    pub releases: Option<Time>,
+    pub released: Option<Outcome>,
+    pub again: Option<Outcome>,
+}
+
+/// Returns the lines that belong to this program.
+pub fn lines_of<'a>(script: &Script, lines: &'a [String]) -> Vec<&'a str> {
+    let prefix = format!("{}/", script.seed);
+    lines.iter().filter_map(|line| line.strip_prefix(&prefix)).collect()
+}
+
+/// Returns one attempt for each step, in the order of their answers.
+pub fn read(script: &Script, lines: &[&str]) -> Vec<Attempt> {
+    let attempt_of = |(number, step): (usize, &Step)| Attempt {
+        number,
+        step: *step,
+        asked: 0,
+        answer: Outcome { at: 0, status: "no answer".to_owned() },
+        held: Vec::new(),
+        tokens: Vec::new(),
+        releases: None,
+        released: None,
+        again: None,
+    };
+    let mut attempts: Vec<_> = script.steps.iter().enumerate().map(attempt_of).collect();
+    for line in lines {
+        let words: Vec<_> = line.split_whitespace().collect();
+        let attempt = &mut attempts[words[0].parse::<usize>().unwrap()];
+        let at = words[1].parse().unwrap();
+        let outcome = || Outcome { at, status: words[3..].join(" ") };
+        match words[2] {
+            "asks" => attempt.asked = at,
+            "answer" => attempt.answer = outcome(),
+            "held" => attempt.held.push((at, words[3].parse().unwrap())),
+            "token" => attempt.tokens.push(words[3].parse().unwrap()),
+            "releases" => attempt.releases = Some(at),
+            "released" => attempt.released = Some(outcome()),
+            "again" => attempt.again = Some(outcome()),
+            _ => panic!("an unknown event: {line}"),
+        }
+    }
+    attempts.sort_by_key(|attempt| attempt.answer.at);
+    attempts
+}
