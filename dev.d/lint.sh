@@ -71,7 +71,7 @@ lint_clang_tidy() {
     for file in "${FILES[@]}"; do
         language=(-xc -std=c11)
         [[ $file != *pp ]] || language=(-xc++ -std=c++17)
-        [[ $file != examples/asio/* ]] || language=(-xc++ -std=c++20)
+        [[ $file != examples/asio/* && $file != tests/judge/* ]] || language=(-xc++ -std=c++20)
         # The analyzer takes the frame of a coroutine for uninitialized.
         local checks=()
         [[ $file != examples/asio/* ]] || checks=(--checks=-clang-analyzer-core.CallAndMessage)
