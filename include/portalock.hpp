@@ -880,7 +880,7 @@ public:
 
     /// Sets whether an acquire fails with errc::locked as soon as it sees another holder or waiter, whatever
     /// its timeout is. The default is no. After trouble with the server the acquire still tries again until
-    /// the time is up. A reader still waits while another reader of the same object acquires or releases.
+    /// the time is up. A reader still waits for other readers of the same object, if it cannot join them at once.
     [[PORTALOCK_ABI]] lock_options &fail_when_locked(bool yes = true) noexcept
     {
         fail_when_locked_ = yes;
@@ -1251,18 +1251,24 @@ private:
             (mine.is_guarded ? guarded_ : owed_).add(hold_);
     }
 
-    /// A thread that hands its reads to other threads must not stay listed, or it could go on joining while a writer
-    /// waits. An unlock by a thread that is not listed could be for any of the readers, so it clears the list.
     void remove_reader(thread_mark locker) noexcept
     {
         readers_--;
         const auto listed = lockers_.find(locker);
-        if (locker != this_thread_mark())
-            lockers_.erase(locker);
-        else if (listed == lockers_.end())
-            lockers_.clear();
+        if (listed == lockers_.end() || locker != this_thread_mark())
+            is_handed_on_ = true;
         else if (--listed->second == 0)
             lockers_.erase(listed);
+    }
+
+    /// Returns whether the caller seems to be inside a read of its own. Once a read was handed to another thread, the
+    /// list cannot tell that. But the count of a thread that hands its reads on only grows, so it soon stops joining.
+    /// With a limit it must not join at all, because its workers would get only the rest of that limit.
+    bool reads_already() const noexcept
+    {
+        if (!is_held_by_caller())
+            return false;
+        return !is_handed_on_ || (!has_limit() && lockers_.find(this_thread_mark())->second < deepest_read);
     }
 
     bool is_held_by_caller() const noexcept { return is_counted(hold_) && lockers_.count(this_thread_mark()) != 0; }
@@ -1296,6 +1302,8 @@ private:
     /// For this long after a grant, readers join it even if a writer of another object waits. So a reader can wait for
     /// a helper thread's read. It is also the most that a reader loses of its `hold_at_most`.
     static constexpr std::chrono::seconds blindly_joinable{1};
+    /// A thread with this many reads in the list is taken for one that hands them on.
+    static constexpr std::size_t deepest_read = 8;
 
     static constexpr const char *held_by_caller = "this thread holds the lock already; locks are not reentrant";
 
@@ -1327,13 +1335,14 @@ private:
         return in_time ? outcome() : refusal(mine, failure);
     }
 
-    /// With `fail_when_locked`, a reader still waits while another reader acquires or releases, because readers do not
-    /// conflict. That takes a few round trips, unless the server cannot be used.
+    /// With `fail_when_locked`, a reader still waits for other readers, because they do not conflict: while one of them
+    /// acquires or releases, and while they have used a part of the limit. It does not wait if the server cannot be used.
     bool may_wait(const want &mine) const noexcept
     {
         if (mine.timeout_ms == 0 || !impatient_)
             return mine.timeout_ms != 0;
-        const bool is_behind_reader = phase_ == phase::idle || (phase_ == phase::changing && mode_ == PL_MODE_SHARED);
+        const bool is_behind_reader = phase_ == phase::idle || (phase_ == phase::changing && mode_ == PL_MODE_SHARED) ||
+                                      (phase_ == phase::shared && has_limit());
         return mine.mode == PL_MODE_SHARED && is_behind_reader && ask(pl_lock_outage, handle()).ok();
     }
 
@@ -1378,6 +1387,7 @@ private:
         hold_ = mine.hold;
         readers_ = 0;
         lockers_.clear();
+        is_handed_on_ = false;
         add_holder(mine);
         since_ = steady::now();
         grace_ends_ = since_ + limit_ + grace_;
@@ -1393,7 +1403,7 @@ private:
     {
         const auto can_join = [&] { return wants_to_join(mine) && pl_hold_is_held(handle(), hold_); };
         // A thread that reads already must not wait for a writer, because that writer waits for it.
-        if (can_join() && is_held_by_caller())
+        if (can_join() && reads_already())
             return true;
         if (can_join() && !is_after_writer(mine)) {
             if (steady::now() - since_ < blindly_joinable)
@@ -1491,6 +1501,8 @@ private:
     std::size_t readers_ = 0;
     /// The threads that have locked it, and how often each has.
     std::map<thread_mark, std::size_t> lockers_;
+    /// Whether a read of this grant has ended in another thread than its own. Such a read stays listed.
+    bool is_handed_on_ = false;
     steady::time_point since_;
     steady::time_point grace_ends_;
     owed_releases owed_;
@@ -1667,8 +1679,8 @@ public:
     /// - In the first second of a grant, a reader joins it unless a writer of this object waits.
     /// - After that, a reader waits behind every writer. With lock_options::hold_at_most() it also waits for the
     ///   earlier readers, so that it loses at most one second of its limit. A single attempt fails instead.
-    /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. That
-    ///   does not apply after a read was released in another thread than its own.
+    /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. Once
+    ///   any read of the grant was released in another thread, that works only without a limit, and up to 8 reads deep.
     [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }

@@ -114,8 +114,8 @@ public:
     /// - In the first second of a grant, a reader joins it unless a writer of this object waits.
     /// - After that, a reader waits behind every writer. With lock_options::hold_at_most() it also waits for the
     ///   earlier readers, so that it loses at most one second of its limit. A single attempt fails instead.
-    /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. That
-    ///   does not apply after a read was released in another thread than its own.
+    /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. Once
+    ///   any read of the grant was released in another thread, that works only without a limit, and up to 8 reads deep.
     [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }

@@ -335,7 +335,7 @@ public:
 
     /// Sets whether an acquire fails with errc::locked as soon as it sees another holder or waiter, whatever
     /// its timeout is. The default is no. After trouble with the server the acquire still tries again until
-    /// the time is up. A reader still waits while another reader of the same object acquires or releases.
+    /// the time is up. A reader still waits for other readers of the same object, if it cannot join them at once.
     [[PORTALOCK_ABI]] lock_options &fail_when_locked(bool yes = true) noexcept
     {
         fail_when_locked_ = yes;

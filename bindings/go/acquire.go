@@ -25,9 +25,7 @@ const (
 // acquire waits for the lock, without a thread of the operating system.
 func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (held *holding, err error) {
 	begun := time.Now()
-	if !c.failsWhenLocked {
-		c.warnIfNested(ctx, mode)
-	}
+	c.warnIfNested(ctx, mode)
 	for deadline := deadlineOf(ctx); ; deadline = noDeadline {
 		if err = c.enter(ctx, mode, begun); err == nil {
 			held, err = c.run(ctx, mode, c.waitLimit(deadline, begun), why)
@@ -104,7 +102,8 @@ func (c *mutexCore) enter(ctx context.Context, mode C.pl_mode, begun time.Time) 
 	if !c.failsWhenLocked {
 		return c.awaitGate(ctx, begun)
 	}
-	if c.isWriter(mode) {
+	// A nested reader would wait for itself, and one behind an outage for an attempt that may never end.
+	if c.isWriter(mode) || c.isNested(ctx, mode) || c.outage() != nil {
 		if entered, err := c.tryEnter(ctx, mode); entered || err != nil {
 			return err
 		}
@@ -117,10 +116,6 @@ func (c *mutexCore) enter(ctx context.Context, mode C.pl_mode, begun time.Time) 
 		return c.gateError(StatusLocked)
 	}
 	defer c.removeWaitingReader()
-	// At an open gate the reader does not wait: if a function holds the lock through another Mutex, the library refuses.
-	if len(c.gate) > 0 {
-		c.warnIfNested(ctx, mode)
-	}
 	return c.awaitGate(ctx, begun)
 }
 

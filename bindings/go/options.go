@@ -304,7 +304,8 @@ func WithReconnect() MutexOption {
 // ends.
 //
 // While another goroutine uses the same Mutex, they fail at once if one of the two writes: with ErrLocked, or with
-// that trouble. Readers wait for each other, because only one goroutine at a time holds a [Mutex].
+// that trouble. Readers wait for each other, because only one goroutine at a time holds a [Mutex]. A reader
+// fails too during trouble, and if its context shows that it is nested in [Mutex.WithRLock] of the same Mutex.
 func WithFailWhenLocked() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.failsWhenLocked = true

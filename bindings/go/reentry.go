@@ -108,7 +108,7 @@ func (c *mutexCore) isWriter(mode C.pl_mode) bool {
 
 // warnIfNested only warns, because a goroutine that the function has started can rightly wait for the function's end.
 func (c *mutexCore) warnIfNested(ctx context.Context, mode C.pl_mode) {
-	if c.isNested(ctx, mode) {
+	if !c.failsWhenLocked && c.isNested(ctx, mode) {
 		logging.warn("an acquire waits for a lock that the function of its context holds; locks are not reentrant", c.name)
 	}
 }

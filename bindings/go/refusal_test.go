@@ -97,3 +97,11 @@ func TestAReaderNeverWaitsForAWriterThatComesAtTheSameMoment(t *testing.T) {
 		}
 	}
 }
+
+func TestANestedReaderIsRefusedAndDoesNotWaitForItself(t *testing.T) {
+	m := named(t, start(t).client(t), "schema", hastyOptions()...)
+	must(t, m.WithRLock(background, func(ctx context.Context) error {
+		expectError(t, m.RLock(ctx), ErrLocked)
+		return nil
+	}))
+}

@@ -71,6 +71,18 @@ static void readers_wait_while_a_writer_does(portalock::lock &readers, portalock
     CHECK(written.get());
 }
 
+static void a_nested_read_joins_after_another_thread_has_handed_one_on(portalock::lock &&lock)
+{
+    std::shared_lock outer(lock);
+    auto handed = start([&] { return std::shared_lock(lock); }).get();
+    start([&] { handed.unlock(); }).get();
+    auto written = start([&] { const std::lock_guard guard(lock); });
+    await([&] { return !another_thread_joins(lock); });
+    CHECK(std::shared_lock(lock, std::try_to_lock).owns_lock());
+    outer.unlock();
+    written.get();
+}
+
 static void readers_see_writers_of_every_object(const portalock::client &client, const portalock::client &other)
 {
     portalock::lock readers = lock_of(client, "catalogue");
@@ -148,6 +160,7 @@ try {
     a_reader_joins_an_old_hold(lock_of(own, "old"));
     a_reader_joins_a_new_hold_although_a_writer_waits(own, sharing);
 #ifdef PORTALOCK_HAS_STOP_TOKEN
+    a_nested_read_joins_after_another_thread_has_handed_one_on(lock_of(own, "handed"));
     readers_see_writers_of_every_object(own, sharing);
     readers_see_writers_of_every_object(sharing, own);
 #endif

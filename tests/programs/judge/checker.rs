@@ -9,7 +9,7 @@ const JOINABLE: Time = 1_000 * MS;
 /// A release or a cancel may return before the server knows of it, and an acquire may reach the server late.
 const UNDER_WAY: Time = 1_000 * MS;
 /// Each earlier thread of the same object may have a turn, and the rival one after each of them. A thread that hands its reads
-/// on may also begin a few more, until the first of them ends.
+/// on may begin eight more.
 const MOST_OVERTAKERS: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -202,12 +202,12 @@ impl<'a> Checker<'a> {
     fn gives_way(&self, refused: &Attempt, other: &Attempt) -> bool {
         let is_try = refused.step.wait == Wait::Try;
         match self.language {
-            // A reader with a limit does not join an old hold. A try joins neither an acquire nor a release that is under way.
+            // A try joins neither an old hold with a limit, nor an acquire or a release that is under way.
             Language::Cpp => {
                 let is_at_work = other.answer.is_ok()
                     && other.answer.at < refused.asked
                     && other.releases.is_none_or(|at| at > refused.answer.at);
-                self.limit_of(refused).is_some() || is_try && !is_at_work
+                is_try && (self.limit_of(refused).is_some() || !is_at_work)
             }
             // Goroutines and threads hold an object one at a time.
             Language::Go => is_try,
