@@ -31,7 +31,7 @@ pub fn pages() -> Vec<Page> {
     let mut paths: Vec<PathBuf> = ["README.md", "CONTRIBUTING.md"].map(PathBuf::from).into();
     let docs = files("docs").chain(files("docs/internals"));
     paths.extend(docs.filter(|path| path.extension().is_some_and(|end| end == "md")));
-    paths.extend(files("bindings").map(|path| path.join("README.md")));
+    paths.extend(["bindings/go/README.md", "bindings/ruby/README.md"].map(PathBuf::from));
     paths.sort();
     paths.iter().map(|path| Page::read(path)).collect()
 }
