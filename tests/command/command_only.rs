@@ -1,4 +1,4 @@
-//! `--signal-command-only`: the command stops its own workers.
+//! `--signal-command-only` and `--on-lost=stop`: the command stops its own workers.
 
 use crate::portalock;
 use crate::process::Running;
@@ -6,10 +6,14 @@ use crate::support::Server;
 
 const WORKER: &str = "trap 'echo terminated; exit' TERM; trap 'echo finished; exit' USR1; echo in; while :; do sleep 0.01; done";
 
-/// A run whose command has a worker, and does this on SIGTERM and SIGHUP.
 fn start(server: &Server, handler: &str) -> Running {
+    start_with(server, "--signal-command-only", handler)
+}
+
+/// A run whose command has a worker, and does this on SIGTERM and SIGHUP.
+fn start_with(server: &Server, option: &str, handler: &str) -> Running {
     let command = format!("trap '{handler}' TERM HUP; sh -c \"$0\" & wait");
-    let words = ["run", "--signal-command-only", "--grace=10m", "x", "sh", "-c", &command, WORKER];
+    let words = ["run", option, "--grace=10m", "x", "sh", "-c", &command, WORKER];
     let run = portalock(server).args(&words).start();
     run.await_out("in");
     run
@@ -28,6 +32,19 @@ fn a_worker_gets_no_signal_before_the_command_has_ended() {
             let ended = run.wait();
             assert_eq!((ended.code(), &*ended.out), (3, out));
         }
+    }
+}
+
+#[test]
+fn with_on_lost_stop_a_worker_gets_no_signal_before_the_command_has_ended() {
+    let server = Server::start();
+    for (handler, out) in
+        [("sleep 0.3; kill -USR1 $!; wait; exit", "in\nfinished\n"), ("exit", "in\nterminated\n")]
+    {
+        let run = start_with(&server, "--on-lost=stop", handler);
+        assert_eq!(portalock(&server).args(&["evict", "x"]).code(), 0);
+        let ended = run.wait();
+        assert_eq!((ended.code(), &*ended.out), (75, out));
     }
 }
 

@@ -151,7 +151,11 @@ fn the_job_ends_before_the_release_if_the_command_or_the_guard_is_killed() {
 #[test]
 fn after_a_loss_the_whole_job_ends_before_portalock() {
     let server = Server::start();
-    for (options, worker) in [("--grace=0.1", STUBBORN), ("--on-lost=term", SLOW)] {
+    for (options, worker) in [
+        ("--grace=0.1", STUBBORN),
+        ("--on-lost=stop --grace=0.1", STUBBORN),
+        ("--on-lost=term", SLOW),
+    ] {
         for job in jobs(worker) {
             let scene = Scene::new(&server);
             let (mut shell, _) = scene.type_in(options, &job);
@@ -232,19 +236,27 @@ fn a_stopped_portalock_leaves_no_background_process_stopped() {
 
 #[test]
 fn a_job_that_is_cut_off_is_killed_before_the_next_one_starts() {
-    let check = |directions| {
+    let check = |directions, option, job: &str| {
         let server = Server::start();
         let network = Network::to(&server.tcp_url(), &[server.port()]);
         let scene = Scene::new(&server);
-        let run = scene
-            .run(&["--url", &network.url, "--session-timeout=2", "--grace=2"], &jobs(STUBBORN)[4]);
-        assert_eq!(scene.next_finds(|| network.silence(directions)), "gone", "{directions:?}");
+        let run =
+            scene.run(&["--url", &network.url, "--session-timeout=2", "--grace=2", option], job);
+        assert_eq!(
+            scene.next_finds(|| network.silence(directions)),
+            "gone",
+            "{directions:?} {option}"
+        );
         assert_eq!((run.wait().code(), scene.read("log").as_str()), (75, "told\n"));
     };
     std::thread::scope(|scope| {
         for directions in SILENCES {
-            scope.spawn(move || check(directions));
+            scope.spawn(move || check(directions, "--on-lost=kill", &jobs(STUBBORN)[4]));
         }
+        scope.spawn(move || check(BOTH_WAYS, "--on-lost=stop", &jobs(STUBBORN)[4]));
+        scope.spawn(move || {
+            check(BOTH_WAYS, "--hold-for-job", &format!("setsid -f ./worker {STUBBORN}"))
+        });
     });
 }
 

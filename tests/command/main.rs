@@ -20,6 +20,9 @@ mod escapes;
 mod examples;
 mod exclusion;
 mod failover;
+mod gem;
+#[cfg(target_os = "linux")]
+mod hold_for_job;
 #[cfg(target_os = "linux")]
 mod killed;
 mod look;

@@ -58,6 +58,15 @@ fn the_short_help_of_run_shows_the_everyday_options_first() {
 }
 
 #[test]
+fn help_is_a_subcommand_too_and_release_leads_to_evict() {
+    let server = Server::start();
+    assert_eq!(help(&server, &["help"]), help(&server, &["--help"]));
+    assert_eq!(help(&server, &["help", "run"]), help(&server, &["run", "--help"]));
+    let ended = portalock(&server).args(&["release", "x"]).run();
+    assert!(ended.code() == 64 && ended.err.contains("'evict'"), "{ended:?}");
+}
+
+#[test]
 fn without_arguments_the_help_is_shown() {
     let server = Server::start();
     let ended = portalock(&server).run();
@@ -170,7 +179,7 @@ fn bash_completes_subcommands_and_options() {
     assert_eq!(completed(&["portalock", "ru"]), ["run".to_owned()].into());
     assert!(SUBCOMMANDS.iter().all(|name| completed(&["portalock", ""]).contains(*name)));
     assert_eq!(completed(&["portalock", "run", "--on-"]), ["--on-lost".to_owned()].into());
-    let kinds = ["kill", "term", "ignore"].map(str::to_owned);
+    let kinds = ["kill", "stop", "term", "ignore"].map(str::to_owned);
     assert_eq!(completed(&["portalock", "run", "--on-lost", ""]), kinds.into());
     assert!(completed(&["portalock", "holders", "--"]).contains("--watch"));
     assert!(completed(&["portalock", "run", "-"]).contains("-w"));

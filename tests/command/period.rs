@@ -6,6 +6,7 @@ use crate::portalock;
 use crate::process::{LONG, Program, Running};
 use crate::support::reconnect::settled;
 use crate::support::{Server, wait_until};
+use crate::terminal::on_terminal;
 
 const RECONNECT: &str = "--reconnect --session-timeout 4 --grace 0.5";
 
@@ -110,6 +111,28 @@ fn once_per_runs_the_job_on_one_host_and_the_others_succeed_in_silence() {
     for wrong in ["0 other", "-1 other", "1h -s other"] {
         assert_eq!(start(wrong).wait().code(), 64, "{wrong}");
     }
+}
+
+#[test]
+fn once_per_tells_a_person_of_its_periods() {
+    let server = settled();
+    let first = run(portalock(&server), "--once-per 20h --with db backup", "true").wait();
+    assert_eq!((first.code(), first.err.as_str()), (0, ""));
+    let words = ["run", "--once-per", "20h", "-n", "--with", "db", "report", "true"];
+    let mut terminal = on_terminal(&server, 200, &words);
+    assert_eq!(terminal.finish(), Some(0));
+    let verbose = portalock(&server).args(&["run", "-v"]).args(&words[1..]).run();
+    for said in [&terminal.shown, &verbose.err] {
+        assert!(
+            said.contains("also keeps \"db\" for 20h") && said.contains("is skipped"),
+            "{said}"
+        );
+    }
+    // The run asks for the period only for a moment, and a slow server may answer later.
+    assert!(wait_until(LONG, || {
+        let mut terminal = on_terminal(&server, 200, &words);
+        terminal.finish() == Some(0) && terminal.shown.contains("\"db\" has a period of ")
+    }));
 }
 
 #[test]

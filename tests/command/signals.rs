@@ -194,10 +194,11 @@ fn sigtstp_stops_only_the_command() {
 #[test]
 fn the_command_dies_with_portalock() {
     let server = Server::start();
-    let (running, pid) = busy(&server, &[], "exec sleep 60");
-    running.signal(libc::SIGKILL);
-    await_end(pid);
-    drop(running);
+    for words in [&[][..], &["--on-lost=stop"]] {
+        let (running, pid) = busy(&server, words, "trap '' TERM; exec sleep 600");
+        running.signal(libc::SIGKILL);
+        await_end(pid);
+    }
     let (running, pid) = busy(
         &server,
         &["--on-lost=term"],

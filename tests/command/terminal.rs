@@ -59,6 +59,14 @@ fn the_status_line_disappears_after_the_wait() {
 }
 
 #[test]
+fn the_status_line_of_an_endless_wait_names_both_times() {
+    let server = Server::start();
+    let _holder = holder(&server, &[]);
+    let mut terminal = on_terminal(&server, 120, &["run", "x", "true"]);
+    terminal.await_shown("s, waited ");
+}
+
+#[test]
 fn the_status_line_is_drawn_once_a_second_and_fits() {
     let server = Server::start();
     let _holder = holder(&server, &["--label", "a-label-longer-than-the-line"]);

@@ -17,7 +17,7 @@ use crate::pages;
 /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
 #[derive(Debug, Parser)]
 #[command(name = "portalock", version, args_override_self = true, max_term_width = 100)]
-#[command(after_long_help = pages::ALL.text(), disable_help_subcommand = true)]
+#[command(after_long_help = pages::ALL.text())]
 pub struct Arguments {
     /// The server that has the locks.
     #[command(flatten)]
@@ -161,6 +161,9 @@ pub struct Run {
     ///
     /// This is short for --hold-at-least SECONDS --no-linger -E 0, and -w with a tenth of that period, at most 2
     /// minutes. -w, -n, -E and --hold-at-least override it. Choose a period that is shorter than the time between two runs.
+    ///
+    /// The locks of --with and --with-shared get the same period, so other jobs that need them are skipped or have to wait.
+    /// To hold a second lock only while the job runs, start a second `portalock run` inside the first.
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, group = "period")]
     #[arg(allow_negative_numbers = true, conflicts_with = "shared")]
     once_per: Option<Duration>,
@@ -256,7 +259,7 @@ pub struct Run {
     #[arg(long, value_enum, value_name = "WHAT", default_value_t = OnLost::Kill)]
     #[arg(help_heading = "More about the command")]
     pub on_lost: OnLost,
-    /// How long the command has to exit before it is killed, with --on-lost=kill
+    /// How long the command has to exit before it is killed, with --on-lost=kill or stop
     ///
     /// After the session timeout, SIGKILL comes up to a second earlier, so that the command has ended before the next
     /// one starts. The default is 10 seconds, or with --reconnect what fits into the URL's max_pause.
@@ -265,10 +268,16 @@ pub struct Run {
     pub grace: Option<Duration>,
     /// Forward signals only to the command, and not to the processes that it has started
     ///
-    /// This is for a command that stops its own workers. Processes that outlast it still get SIGTERM, and a loss still
-    /// ends all of them.
+    /// This is for a command that stops its own workers. Processes that outlast it still get SIGTERM. After a loss all of
+    /// them get it at once, unless --on-lost=stop is used.
     #[arg(long, help_heading = "More about the command")]
     pub signal_command_only: bool,
+    /// Hold the lock until every process that the command has started has exited too; needs Linux
+    ///
+    /// This is for a server that replaces itself, or puts itself into the background. Signals and losses reach the processes
+    /// that remain. The exit status is still that of the command.
+    #[arg(long, help_heading = "More about the command")]
+    pub hold_for_job: bool,
     /// Leave the password in the command's PORTALOCK_URL; it is removed otherwise
     #[arg(long, help_heading = "More about the command")]
     pub keep_url: bool,
@@ -307,6 +316,11 @@ impl Run {
         self.hold_at_least.or(self.once_per).filter(|span| !span.is_zero())
     }
 
+    /// The period of a run with `--once-per`.
+    pub fn once_per(&self) -> Option<Duration> {
+        self.once_per.and(self.period())
+    }
+
     /// The names of all locks of the run, each once.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         let mut seen = std::collections::HashSet::new();
@@ -337,10 +351,19 @@ impl Run {
 pub enum OnLost {
     /// Send SIGTERM, then SIGKILL to any process left after --grace
     Kill,
+    /// Like kill, but the other processes get SIGTERM only when the command has exited
+    Stop,
     /// Send only SIGTERM
     Term,
     /// Let the command continue, and exit with its status
     Ignore,
+}
+
+impl OnLost {
+    /// Whether the job gets SIGKILL at the end of its grace.
+    pub fn kills(self) -> bool {
+        matches!(self, Self::Kill | Self::Stop)
+    }
 }
 
 /// The arguments of `portalock holders`.

@@ -26,6 +26,8 @@ pub fn make() {
         clap_complete::generate_to(shell, &mut offered(), "portalock", &folder)
             .expect("cannot write the completions");
     }
+    // The manual would list a page for `help`, and there is none.
+    command = command.disable_help_subcommand(true);
     command.build();
     manual(&command, &folder);
     println!("cargo:rustc-env={FOLDER}={}", folder.display());

@@ -81,6 +81,10 @@ pub const RUN: Page = Page {
             "the server's URL, if neither --url nor --url-file is used; the default is redis://127.0.0.1:6379. \
           The command gets the URL without its password, or with it if --keep-url is used",
         ),
+        (
+            "PORTALOCK_RUN_URL",
+            "set for the command if portalock has changed more of PORTALOCK_URL than the password: that URL, without a password",
+        ),
         ("PORTALOCK_NAME", "set for the command: the name of the lock"),
         (
             "PORTALOCK_NAMES",

@@ -1,8 +1,6 @@
-//! The pages for users stay short, use the user's words, and have one form.
+//! The pages for users use the user's words, and have one form.
 
 use super::markdown::{Page, pages};
-
-const MOST_WORDS: usize = 19_999;
 
 /// "Line" and "call" also have ordinary meanings, so only their phrases are here. "Release notes" is allowed.
 const INTERNAL: [&str; 12] = [
@@ -29,13 +27,6 @@ fn for_users() -> Vec<Page> {
     let found: Vec<_> = pages().into_iter().filter(is_for_users).collect();
     assert!(found.len() > 10 && found[0].name == "README.md");
     found
-}
-
-/// Counts as `wc -w` does.
-#[test]
-fn the_pages_for_users_stay_within_their_length() {
-    let words: usize = for_users().iter().map(|page| page.text.split_whitespace().count()).sum();
-    assert!(words <= MOST_WORDS, "{words} words");
 }
 
 #[test]

@@ -25,9 +25,10 @@ module Portalock
     end
 
     # @return [String] unless it is set: PORTALOCK_URL, then REDIS_URL, then the default port of this host
-    def url
-      [@url, *ENV.values_at("PORTALOCK_URL", "REDIS_URL")].find { |url| !url.to_s.empty? } || "redis://127.0.0.1:6379"
-    end
+    def url = url_set? ? @url : EnvironmentUrl.find(has_password_file: !client_options[:password_file].nil?)
+
+    # @api private
+    def url_set? = !@url.to_s.empty?
 
     # The same as {Portalock.logger=}.
     def logger=(logger)
@@ -116,6 +117,7 @@ module Portalock
 
     # The first use of the default client may come after Process.daemon has left the directory of its files.
     def new_client
+      EnvironmentUrl.warn_if_redirected unless @configuration.url_set?
       url = @configuration.url
       options = @configuration.client_options
       url, options = FilePaths.new(@directory_before_daemon).resolve(url, options) if @directory_before_daemon

@@ -3,6 +3,7 @@
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Signal, getpid, kill_process};
@@ -17,6 +18,9 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::signals::{Notice, without_handler};
+
+/// How long processes may outlast the command, and still count as ending with it.
+const LAST_MOMENT: Duration = Duration::from_millis(100);
 
 /// A change in the state of the command.
 #[derive(Debug)]
@@ -104,6 +108,16 @@ impl<'a> Job<'a> {
         self.processes.has_group() || !self.is_empty
     }
 
+    /// Like [`has_remaining`](Self::has_remaining), but first gives the guard a moment to report the end of the job.
+    pub fn has_survivors(&mut self) -> bool {
+        let until = Instant::now() + LAST_MOMENT;
+        while self.has_remaining() && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(1));
+            self.state_change();
+        }
+        self.has_remaining()
+    }
+
     /// Passes a signal on to the processes of the job that have not got it from the terminal. None may get it twice: a second
     /// Ctrl-Z would stop the process again after it is continued.
     pub fn pass_on(&self, notice: Notice) {
@@ -125,6 +139,24 @@ impl<'a> Job<'a> {
         } else {
             self.processes.signal_command(notice.signal);
         }
+    }
+
+    /// Passes a signal on after the end of the command. A daemon has left the terminal's session, so a key does not reach it.
+    pub fn pass_on_to_remaining(&self, notice: Notice) {
+        if self.is_from_terminal(notice) {
+            self.signal_where(notice.signal, |one, own| !one.shares_group_with(own));
+        } else {
+            self.processes.signal_all(notice.signal);
+        }
+    }
+
+    /// Sends SIGTERM to the command alone. Returns `false` if the command has ended already.
+    pub fn end_command(&self) -> bool {
+        let Some(command) = self.processes.command else { return false };
+        let _ = kill_process(command, Signal::TERM);
+        // Continue the whole job, because the command may need its helpers to clean up.
+        self.processes.signal_all(Signal::CONT);
+        true
     }
 
     /// Sends SIGTERM to the processes that the command has left behind. Spares those that have already got the signal
@@ -165,7 +197,7 @@ impl<'a> Job<'a> {
 
 /// Whether a signal goes to every process of the job, and not only to the command and its group. HUP and QUIT do not, because
 /// many programs take them as a request to reload or to print their state.
-fn is_for_all(signal: Signal) -> bool {
+pub fn is_for_all(signal: Signal) -> bool {
     matches!(signal, Signal::TERM | Signal::INT)
 }
 

@@ -169,7 +169,7 @@ impl StatusLine<'_> {
         }
         parts.push(match self.arguments.limit() {
             Some(limit) => format!("{} left", whole(limit.saturating_sub(waited))),
-            None => format!("since {}", whole(waited)),
+            None => format!("waited {}", whole(waited)),
         });
         parts.join(", ")
     }

@@ -55,6 +55,11 @@ pub fn run(
         let why = "--campaign has to stop the command after a loss, so it cannot be used with --on-lost=ignore";
         return Err(Failure::new(exit::USAGE, why));
     }
+    if arguments.hold_for_job && !(orphans::are_adopted() && tree::is_usable()) {
+        let why = "--hold-for-job cannot follow the processes of a job on this system: it needs Linux, its own /proc, and \
+            PR_SET_CHILD_SUBREAPER";
+        return Err(Failure::new(exit::USAGE, why));
+    }
     let mut inbox = Inbox::open(client)?;
     deferral::report_to(inbox.outbox());
     let code = run_terms(client, guard, start_guard, &mut inbox, arguments)?;
@@ -150,10 +155,14 @@ fn run_once(
         return Ok(End::Status(code));
     }
     names::warn_if_cut(arguments);
-    let has_guard = guard.socket.next_report().is_ok();
+    let early_failure = guard.early_failure();
+    let has_guard = early_failure.is_none();
     let grace = deadline::grace(client, arguments);
-    let outcome =
-        Watch::start(guard, lock, limit, grace, arguments).map(|watch| watch.until_it_ends(inbox));
+    let watch = match early_failure {
+        Some(failure) => Err(failure),
+        None => Watch::start(guard, lock, limit, grace, arguments),
+    };
+    let outcome = watch.map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
         // The guard was killed, and may have started the job without reporting that. Keep the period, or the job could run
         // twice.

@@ -14,6 +14,8 @@ use crate::secret;
 use crate::server::URL_VARIABLE;
 
 const TOKEN_VARIABLE: &str = "PORTALOCK_FENCING_TOKEN";
+/// Has the URL if a run has changed `PORTALOCK_URL`. The Ruby gem then warns if that takes a program away from its own server.
+const RUN_URL_VARIABLE: &str = "PORTALOCK_RUN_URL";
 const SLOT_VARIABLE: &str = "PORTALOCK_SLOT";
 const SLOTS_VARIABLE: &str = "PORTALOCK_SLOTS";
 
@@ -88,11 +90,17 @@ fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Opt
     // Pass the URL on, so that a `portalock run` inside the command uses the same server. Without `--keep-url` the password is
     // removed, or the variable is empty if the URL cannot be parsed. The inner run may then fail. That is safer than an unset
     // variable, with which it would take its lock on the default server.
-    let shown = match arguments.keep_url {
-        true => Some(url.to_owned()),
-        false => secret::without_password(url),
-    };
-    command.env(URL_VARIABLE, shown.unwrap_or_default());
+    let bare = secret::without_password(url).unwrap_or_default();
+    command.env(URL_VARIABLE, if arguments.keep_url { url } else { &bare });
+    if inherited_url().as_ref() != Some(&bare) {
+        command.env(RUN_URL_VARIABLE, bare);
+    }
+}
+
+/// The `PORTALOCK_URL` that this run was given, without its password.
+fn inherited_url() -> Option<String> {
+    let url = portalock::normalize_url(&std::env::var(URL_VARIABLE).ok()?).ok()?;
+    secret::without_password(&url)
 }
 
 /// Lets the system end the command if portalock and the guard are killed together.
@@ -110,7 +118,7 @@ fn prepare_process(
     use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
 
     let signal = match arguments.on_lost {
-        OnLost::Kill => Some(Signal::KILL),
+        OnLost::Kill | OnLost::Stop => Some(Signal::KILL),
         OnLost::Term => Some(Signal::TERM),
         OnLost::Ignore => None,
     };

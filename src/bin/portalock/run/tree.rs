@@ -155,7 +155,7 @@ fn every_process() -> impl Iterator<Item = Process> {
 
 /// Whether /proc belongs to this pid namespace. The ids in another namespace's /proc mean other processes here, so signals
 /// would hit the wrong ones.
-fn is_usable() -> bool {
+pub fn is_usable() -> bool {
     let own = std::process::id().to_string();
     !cfg!(like_macos)
         && std::fs::read_link("/proc/self").is_ok_and(|link| link.to_str() == Some(&own))

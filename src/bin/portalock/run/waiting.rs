@@ -1,5 +1,6 @@
 //! Waits for the lock, and shows the status of the wait on a terminal.
 
+use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, Error, Lock, Status, Wait, WaitReason};
@@ -18,14 +19,14 @@ use crate::arguments::Run;
 use crate::failure::Failure;
 use crate::news::{self, Inbox, News};
 use crate::obstacles::Wanted;
-use crate::output::{quote, say};
+use crate::output::{quote, say, span};
 use crate::signals::Notice;
 use crate::{pause, voice};
 
 /// How long the server has to answer a ping after a problem.
 const PING_LIMIT: Duration = Duration::from_secs(2);
 
-/// How long a run that has not got the lock may ask the server for the reason: a pause, and with `--verbose` a period.
+/// How long a run that has not got the lock may ask the server for the reason: a pause, and for a person a period.
 const LOOK_LIMIT: Duration = Duration::from_millis(500);
 /// How long to wait for the server to confirm that this run has left the queue, before a signal such as Ctrl-Z stops it.
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
@@ -50,6 +51,7 @@ pub fn wait_for_lock(
     arguments: &Run,
 ) -> Result<WaitEnd, Failure> {
     announce(arguments);
+    tell_further_periods(arguments);
     silence::forget();
     lock.on_wait(|reason| match reason {
         WaitReason::Pause(left) => deferral::hear(left),
@@ -109,11 +111,40 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
     silence::look(client, &Wanted::of(arguments));
     if arguments.verbose {
         say(error.message());
-        // Ask as an observer, because the acquire does not learn the period of a holder that is still connected.
-        let found = Wanted::of(arguments).look(client, LOOK_LIMIT).ok();
-        found.and_then(|found| found.period).iter().for_each(|period| say(&period.describe()));
+    }
+    let is_skipped = explains_once_per(arguments);
+    // Ask as an observer, because the acquire does not learn the period of a holder that is still connected.
+    if (arguments.verbose || is_skipped)
+        && let Ok(found) = Wanted::of(arguments).look(client, LOOK_LIMIT)
+        && let Some(period) = found.period
+    {
+        say(&period.describe());
+    }
+    if is_skipped {
+        say("the job is skipped");
     }
     Ok(WaitEnd::GivenUp(arguments.conflict_exit_code))
+}
+
+/// Whether a run with `--once-per` says what its period does. Under cron it stays silent, because each line would be a mail.
+fn explains_once_per(arguments: &Run) -> bool {
+    arguments.once_per().is_some() && (arguments.verbose || stderr().is_terminal())
+}
+
+/// Warns that the further locks of a run with `--once-per` get its period too.
+fn tell_further_periods(arguments: &Run) {
+    let further: Vec<_> = arguments.names().skip(1).map(|name| quote(name)).collect();
+    if let Some(period) = arguments.once_per()
+        && explains_once_per(arguments)
+        && !further.is_empty()
+    {
+        say(&format!(
+            "--once-per also keeps {} for {}, so other jobs may be skipped or have to wait; to hold a lock only while the job \
+             runs, take it in a nested run",
+            further.join(" and "),
+            span(period)
+        ));
+    }
 }
 
 /// Reports the pause that delays the acquire, once for each pause.

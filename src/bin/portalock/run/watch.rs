@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use super::deadline::Deadline;
 use super::guard::{Guard, Order};
-use super::job::{Job, StateChange, code_of, stop_here};
+use super::job::{Job, StateChange, code_of, is_for_all, stop_here};
 use super::orphans;
 use super::time_limit::JobLimit;
 use super::tree::LOOK_EVERY;
@@ -30,6 +30,8 @@ const TIME_TO_DIE: Duration = Duration::from_secs(2);
 enum Phase {
     /// The command runs. The value is the latest signal that has asked it to end, if any.
     Running(Option<Notice>),
+    /// With `--hold-for-job`: the command has ended by itself with this status, and the rest of the job goes on under the lock.
+    Outlasting { code: u8 },
     /// The command has ended with this status, and the rest of the job has to end too. `was_asked` says that a signal has asked
     /// the run to end since then; a second one kills the rest at once.
     Ending { code: u8, was_asked: bool },
@@ -54,6 +56,8 @@ pub struct Watch<'a> {
     phase: Phase,
     kill: Kill,
     lost: bool,
+    /// With `--on-lost=stop`: whether only the command has got SIGTERM after the loss.
+    has_spared_rest: bool,
     /// A SIGCONT that is held back until the lock is known to be still held. Otherwise the job could resume after a loss.
     resume: Option<Notice>,
 }
@@ -86,6 +90,7 @@ impl<'a> Watch<'a> {
             phase,
             kill: Kill::Never,
             lost: false,
+            has_spared_rest: false,
             resume: None,
         })
     }
@@ -112,7 +117,11 @@ impl<'a> Watch<'a> {
                 inbox.forget_ctrl_c();
             }
             match change {
+                Some(StateChange::Ended(status)) if self.holds_on_after(status) => {
+                    self.phase = Phase::Outlasting { code: code_of(status) };
+                }
                 Some(StateChange::Ended(status)) if self.is_own_end(status) => {
+                    self.warn_of_survivors();
                     return (code_of(status), self.lost);
                 }
                 Some(StateChange::Ended(status)) => self.end_remaining(status),
@@ -121,11 +130,15 @@ impl<'a> Watch<'a> {
             }
             let next_look = match self.phase {
                 Phase::Running(_) => None,
-                Phase::Ending { code, .. } if !self.job.has_remaining() => {
+                Phase::Outlasting { code } | Phase::Ending { code, .. }
+                    if !self.job.has_remaining() =>
+                {
                     return (code, self.lost);
                 }
                 // Poll, because without /proc nothing reports the end of a process group.
-                Phase::Ending { .. } => Some(Instant::now() + TIME_TO_DIE),
+                Phase::Outlasting { .. } | Phase::Ending { .. } => {
+                    Some(Instant::now() + TIME_TO_DIE)
+                }
             };
             let limit = self.limit.map(|limit| limit.ends);
             let next =
@@ -138,7 +151,7 @@ impl<'a> Watch<'a> {
     fn extend(&mut self) -> Option<Instant> {
         let is_certain = self.deadline.look();
         let needs_lock = match self.arguments.on_lost {
-            OnLost::Kill => true,
+            OnLost::Kill | OnLost::Stop => true,
             OnLost::Term => !self.lost,
             OnLost::Ignore => false,
         };
@@ -158,11 +171,20 @@ impl<'a> Watch<'a> {
             // The guard sends SIGCONT because the command is running again, so there is nothing to pass on.
             Signal::CONT if notice.sender == Some(self.job.guard.pid) => {}
             Signal::CONT => self.resume = Some(notice),
+            _ if matches!(self.phase, Phase::Outlasting { .. }) => {
+                self.job.pass_on_to_remaining(notice);
+                // The guard reports only a stop of the command, and the shell waits for portalock to stop.
+                if notice.signal == Signal::TSTP {
+                    self.stopped();
+                }
+            }
             _ => self.job.pass_on(notice),
         }
         match &mut self.phase {
             _ if !notice.is_end() => {}
             Phase::Running(asked) => *asked = Some(notice),
+            // The remaining processes stand for the command, so they decide what the signal means.
+            Phase::Outlasting { .. } => {}
             Phase::Ending { was_asked: true, .. } => self.kill_by(Instant::now()),
             Phase::Ending { was_asked, .. } => *was_asked = true,
         }
@@ -181,7 +203,9 @@ impl<'a> Watch<'a> {
             let until = self.deadline.limit().min(Instant::now() + TIME_TO_STOP);
             guard.socket.order(Order::RunUntil(Some(until)));
         }
-        guard.socket.order(Order::WakeMe);
+        if self.job.processes.command.is_some() {
+            guard.socket.order(Order::WakeMe);
+        }
         stop_here();
     }
 
@@ -199,13 +223,16 @@ impl<'a> Watch<'a> {
         let then = match self.arguments.on_lost {
             OnLost::Ignore => "the command goes on without the lock",
             // The grace is over, so another client may already run its job. This job gets no time to clean up.
-            OnLost::Kill if limit <= now => "portalock kills the command",
-            OnLost::Term | OnLost::Kill => {
-                self.job.end_remaining(None);
+            OnLost::Kill | OnLost::Stop if limit <= now => "portalock kills the command",
+            on_lost => {
+                self.has_spared_rest = on_lost == OnLost::Stop && self.job.end_command();
+                if !self.has_spared_rest {
+                    self.job.end_remaining(None);
+                }
                 "portalock ends the command"
             }
         };
-        if self.arguments.on_lost == OnLost::Kill {
+        if self.arguments.on_lost.kills() {
             self.kill_by(limit.min(now + self.deadline.grace));
         }
         say(&format!("{} is lost: {why}; {then}", quote(&self.arguments.name)));
@@ -223,14 +250,36 @@ impl<'a> Watch<'a> {
             && !self.is_ended_by_loss()
     }
 
+    /// Whether the rest of the job goes on under the lock. Unlike in [`is_own_end`](Self::is_own_end), an earlier HUP or QUIT does
+    /// not count: a server that has reloaded its settings may replace itself later.
+    fn holds_on_after(&self, status: ExitStatus) -> bool {
+        let is_told_to_stop =
+            matches!(self.phase, Phase::Running(Some(notice)) if is_for_all(notice.signal));
+        self.arguments.hold_for_job
+            && !is_told_to_stop
+            && status.signal().is_none()
+            && !self.is_ended_by_loss()
+    }
+
+    /// Warns if a leader leaves processes behind, because the standby will start beside them.
+    fn warn_of_survivors(&mut self) {
+        if self.arguments.campaign && self.job.has_survivors() {
+            say(&format!(
+                "the command has left processes behind, and they go on after the release of {}; --hold-for-job keeps the lock \
+                 until they have exited",
+                quote(&self.arguments.name)
+            ));
+        }
+    }
+
     fn end_remaining(&mut self, status: ExitStatus) {
         if let Phase::Running(passed_on) = self.phase
-            && !self.is_ended_by_loss()
+            && (!self.is_ended_by_loss() || self.has_spared_rest)
             && self.job.has_remaining()
         {
             self.job.end_remaining(passed_on);
         }
-        if self.arguments.on_lost == OnLost::Kill {
+        if self.arguments.on_lost.kills() {
             self.kill_by(Instant::now() + self.deadline.grace);
         }
         self.phase = Phase::Ending { code: code_of(status), was_asked: false };

@@ -94,6 +94,21 @@ impl Guard {
         }
     }
 
+    /// Why the guard has ended before it was told to start the command. The job has certainly not started then.
+    pub fn early_failure(&self) -> Option<Failure> {
+        let why = match self.socket.next_report() {
+            Ok(Some(Report::Failed(error))) => {
+                format!(
+                    "the guard of the job cannot start: {}",
+                    io::Error::from_raw_os_error(error)
+                )
+            }
+            Ok(_) => return None,
+            Err(Gone) => "the guard of the job was killed".to_owned(),
+        };
+        Some(Failure::new(exit::SOFTWARE, why))
+    }
+
     /// Continues the guard if somebody has stopped it.
     pub fn keep_running(&self) {
         // Signal the guard only if it has not ended. Once its exit status is collected, another process may have its id.

@@ -212,7 +212,7 @@ impl Guarding<'_> {
     /// Ends the job as `--on-lost` says, after portalock was killed. Nothing keeps the lock alive for the job any more.
     fn end_job(&mut self, on_lost: OnLost) {
         match on_lost {
-            OnLost::Kill => {
+            OnLost::Kill | OnLost::Stop => {
                 let mut pause = KILL_EVERY;
                 while self.command != CommandState::AllEnded {
                     self.job.kill();

@@ -85,7 +85,7 @@ impl Manager {
         #[cfg(all(target_os = "linux", not(like_macos)))]
         if let Some(relay) = &self.relay {
             let has_period = arguments.period().is_some();
-            relay.start(arguments.campaign || has_period);
+            relay.start(arguments.campaign || has_period || arguments.hold_for_job);
         }
     }
 

@@ -60,8 +60,8 @@ impl Relay {
         self.has_watchdog
     }
 
-    /// Starts the thread that passes the job's messages on. `may_go_on` says whether portalock may keep running after the job,
-    /// as with `--campaign` or a period.
+    /// Starts the thread that passes the job's messages on. `may_go_on` says whether portalock may keep running after the
+    /// command, as with `--campaign`, `--hold-for-job` or a period.
     pub fn start(&self, may_go_on: bool) {
         let (socket, manager) = (self.socket.clone(), self.manager.clone());
         let pass_on = move || {

@@ -1,0 +1,46 @@
+//! A Ruby task under `portalock run` uses the locks of its application, or warns.
+
+use crate::portalock;
+use crate::process::Ended;
+use crate::support::Server;
+use crate::support::program::{library, root};
+
+const WARNING: &str = "than REDIS_URL";
+/// Makes two clients, so that a warning could come twice.
+const TASK: &str = "Portalock.client.close; Portalock.synchronize('a') { puts 'holds' }";
+
+/// Runs a task whose application has `redis_url`. The run is given the URL of `server` in its environment.
+fn task(server: &Server, redis_url: &str, words: &[&str], before: &str) -> Ended {
+    let mut run = portalock(server).args(words).args(&["ruby", "-rportalock", "-I"]);
+    run.env("REDIS_URL", redis_url).env("PORTALOCK_LIBRARY", library().to_str().unwrap());
+    run.arg(root().join("bindings/ruby/lib")).args(&["-e", before, "-e", TASK]).run()
+}
+
+#[test]
+fn a_task_takes_the_password_of_the_same_server_from_redis_url() {
+    let (given, own) = (Server::start(), Server::with(&[("requirepass", "secret")]));
+    let url = own.tcp_url().replace("://", "://:secret@");
+    let ended = task(&given, &url, &["run", "--url", &url, "x"], "");
+    assert_eq!((ended.code(), &*ended.out, &*ended.err), (0, "holds\n", ""));
+}
+
+#[test]
+fn a_task_warns_once_if_the_run_has_chosen_another_server_or_prefix() {
+    let (given, own) = (Server::start(), Server::start());
+    let (given_url, url) = (given.tcp_url(), own.tcp_url());
+    let command = env!("CARGO_BIN_EXE_portalock");
+    let set_url = format!("Portalock.configure {{ _1.url = '{url}' }}");
+    let cases: [(&[&str], &str, usize); 6] = [
+        (&["run", "--url", &given_url, "--prefix", "cron:", "x"], "", 1),
+        (&["run", "--url", &url, "--prefix", "cron:", "x"], "", 1),
+        (&["run", "--prefix", "cron:", "x", command, "run", "y"], "", 1),
+        (&["run", "--prefix", "cron:", "x"], &set_url, 0),
+        (&["run", "--url", &url, "x"], "", 0),
+        (&["run", "x"], "", 0),
+    ];
+    for (words, before, warnings) in cases {
+        let ended = task(&given, &url, words, before);
+        let seen = (ended.code(), &*ended.out, ended.err.matches(WARNING).count());
+        assert_eq!(seen, (0, "holds\n", warnings), "{words:?}: {}", ended.err);
+    }
+}
