@@ -25,6 +25,19 @@ fn a_task_takes_the_password_of_the_same_server_from_redis_url() {
 }
 
 #[test]
+fn a_task_is_silent_if_the_run_has_the_prefix_of_its_application() {
+    let server = Server::start();
+    let url = server.tcp_url();
+    let words = ["run", "--url", &url, "--prefix", "shop:live", "x"];
+    let set_prefix = "Portalock.configure { _1.client_options = { prefix: 'shop:live' } }";
+    for (redis_url, before) in [(format!("{url}?prefix=shop:live"), ""), (url.clone(), set_prefix)]
+    {
+        let ended = task(&server, &redis_url, &words, before);
+        assert_eq!((ended.code(), &*ended.err), (0, ""), "{redis_url}");
+    }
+}
+
+#[test]
 fn a_task_warns_once_if_the_run_has_chosen_another_server_or_prefix() {
     let (given, own) = (Server::start(), Server::start());
     let (given_url, url) = (given.tcp_url(), own.tcp_url());

@@ -25,7 +25,9 @@ module Portalock
     end
 
     # @return [String] unless it is set: PORTALOCK_URL, then REDIS_URL, then the default port of this host
-    def url = url_set? ? @url : EnvironmentUrl.find(has_password_file: !client_options[:password_file].nil?)
+    def url
+      [@url, *ENV.values_at("PORTALOCK_URL", "REDIS_URL")].find { |url| !url.to_s.empty? } || "redis://127.0.0.1:6379"
+    end
 
     # @api private
     def url_set? = !@url.to_s.empty?
@@ -117,9 +119,8 @@ module Portalock
 
     # The first use of the default client may come after Process.daemon has left the directory of its files.
     def new_client
-      EnvironmentUrl.warn_if_redirected unless @configuration.url_set?
-      url = @configuration.url
       options = @configuration.client_options
+      url = (EnvironmentUrl.under_run(options) unless @configuration.url_set?) || @configuration.url
       url, options = FilePaths.new(@directory_before_daemon).resolve(url, options) if @directory_before_daemon
       Client.new(url, **options)
     end

@@ -19,6 +19,9 @@ module Portalock
       nil
     end
 
+    # In a URL for the library, a plus sign stands for itself.
+    def self.decode(text) = text.b.gsub(/%\h\h/) { |escape| escape[1..].hex.chr }.force_encoding(Encoding::UTF_8)
+
     # The working directory comes first, because a deployment may have moved the process to newer files.
     # @param earlier [String, nil] the directory in which the program has named the files
     def initialize(earlier)
@@ -37,7 +40,7 @@ module Portalock
 
     def in_parameter(pair)
       name, _, path = pair.partition("=")
-      directory = directory_of(decode(path)) if PARAMETERS.include?(decode(name))
+      directory = directory_of(FilePaths.decode(path)) if PARAMETERS.include?(FilePaths.decode(name))
       directory ? "#{name}=#{File.join(encode(directory), path)}" : pair
     end
 
@@ -63,9 +66,6 @@ module Portalock
 
       @directories.find { |directory| File.readable?(File.join(directory, path)) }
     end
-
-    # In a URL for the library, a plus sign stands for itself.
-    def decode(text) = text.b.gsub(/%\h\h/) { |escape| escape[1..].hex.chr }.force_encoding(Encoding::UTF_8)
 
     def encode(path) = path.b.gsub(%r{[^\w/.-]}) { |byte| format("%%%02X", byte.ord) }
   end

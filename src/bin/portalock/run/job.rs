@@ -145,6 +145,9 @@ impl<'a> Job<'a> {
     pub fn pass_on_to_remaining(&self, notice: Notice) {
         if self.is_from_terminal(notice) {
             self.signal_where(notice.signal, |one, own| !one.shares_group_with(own));
+        } else if self.signal_command_only {
+            // The guard has adopted the command's successor, but not the workers that the successor has started.
+            self.signal_where(notice.signal, |one, _| one.is_child_of(self.guard.pid));
         } else {
             self.processes.signal_all(notice.signal);
         }

@@ -73,6 +73,10 @@ impl Process {
         group.is_some() && self.group == group
     }
 
+    pub fn is_child_of(&self, parent: Pid) -> bool {
+        self.parent == Some(parent)
+    }
+
     pub fn shares_group_with(&self, other: &Self) -> bool {
         self.group == other.group
     }
