@@ -179,7 +179,7 @@ fn bash_completes_subcommands_and_options() {
     assert_eq!(completed(&["portalock", "ru"]), ["run".to_owned()].into());
     assert!(SUBCOMMANDS.iter().all(|name| completed(&["portalock", ""]).contains(*name)));
     assert_eq!(completed(&["portalock", "run", "--on-"]), ["--on-lost".to_owned()].into());
-    let kinds = ["kill", "stop", "term", "ignore"].map(str::to_owned);
+    let kinds = ["kill", "term", "ignore", "stop"].map(str::to_owned);
     assert_eq!(completed(&["portalock", "run", "--on-lost", ""]), kinds.into());
     assert!(completed(&["portalock", "holders", "--"]).contains("--watch"));
     assert!(completed(&["portalock", "run", "-"]).contains("-w"));

@@ -351,12 +351,12 @@ impl Run {
 pub enum OnLost {
     /// Send SIGTERM, then SIGKILL to any process left after --grace
     Kill,
-    /// Like kill, but the other processes get SIGTERM only when the command has exited
-    Stop,
     /// Send only SIGTERM
     Term,
     /// Let the command continue, and exit with its status
     Ignore,
+    /// Like kill, but the other processes get SIGTERM only when the command has exited
+    Stop,
 }
 
 impl OnLost {
