@@ -3,6 +3,7 @@ use std::error::Error;
 
 use plotters::prelude::*;
 
+use crate::figures::OURS;
 use crate::report::time;
 
 const FONT: &str = "sans-serif";
@@ -26,11 +27,13 @@ pub fn draw(locks: &[HandOver]) -> Result<String, Box<dyn Error>> {
     Ok(svg)
 }
 
-/// Draws one dot for each lock. The first lock is at the top, in colour.
+/// Draws one dot for each lock. The fastest lock is at the top, and portalock is in colour.
 fn dots(
     area: &DrawingArea<SVGBackend, plotters::coord::Shift>,
     locks: &[HandOver],
 ) -> Result<(), Box<dyn Error>> {
+    let mut locks: Vec<_> = locks.iter().collect();
+    locks.sort_by(|one, other| one.release.total_cmp(&other.release));
     let last = locks.len() - 1;
     let mut chart = ChartBuilder::on(area)
         .margin(16)
@@ -51,7 +54,7 @@ fn dots(
         .draw()?;
     chart.draw_series(locks.iter().enumerate().map(|(row, lock)| {
         let ns = lock.release;
-        let colour = if row == 0 { RGBColor(0, 114, 178) } else { RGBColor(140, 140, 140) };
+        let colour = if lock.who == OURS { RGBColor(0, 114, 178) } else { RGBColor(140, 140, 140) };
         let dot = EmptyElement::at((ns, SegmentValue::CenterOf(last - row)))
             + Circle::new((0, 0), 6, colour.filled());
         dot + Text::new(time(ns), (10, -5), (FONT, 15))

@@ -19,7 +19,7 @@ use crate::process::{Server, Worker};
 use crate::report::{Report, time};
 use crate::work::{now, peer};
 
-const OURS: &str = "portalock";
+pub const OURS: &str = "portalock";
 const PING: &str = "a PING, for comparison";
 /// The locks that are written in Rust.
 const NATIVE: [&str; 3] = [OURS, "minimal", "rslock"];

@@ -28,6 +28,9 @@ const FAULTS: [Fault; 11] = [
     Fault::Restart,
     Fault::Replace,
 ];
+/// The locks whose time after a crash is in the README, each with the name of its place there.
+const HEADLINES: [(&str, &str); 4] =
+    [(OURS, "crash"), (RECONNECT, "crash-reconnect"), (KEY, "crash-key"), (ETCD, "crash-etcd")];
 
 impl Bench {
     pub fn faults(&mut self) {
@@ -55,6 +58,10 @@ impl Bench {
             if [OURS, RECONNECT].contains(&who) {
                 outcomes.iter().for_each(|outcome| self.judge(who, fault, *outcome));
             }
+        }
+        for (who, place) in HEADLINES {
+            let crashes = &cells[&(Fault::Crash.words(), who)];
+            self.report.headlines.push((place, longest_wait(crashes)));
         }
         // With default settings a failover takes minutes, however few the runs are.
         if !self.quick {
@@ -103,6 +110,18 @@ impl Bench {
             }
             _ => {}
         }
+    }
+}
+
+/// Returns the worst time until the next grant, or the summary if a run did not end in a hand-over.
+fn longest_wait(crashes: &[Outcome]) -> String {
+    let waits = crashes.iter().map(|outcome| match *outcome {
+        Outcome::HandedOver { next, .. } => Some(next),
+        _ => None,
+    });
+    match waits.collect::<Option<Vec<_>>>().and_then(|waits| waits.into_iter().max()) {
+        Some(worst) => time(worst as f64),
+        None => summary(crashes, true),
     }
 }
 

@@ -7,6 +7,15 @@ use crate::chart::{self, HandOver};
 use crate::cores::on_core;
 use crate::work::now;
 
+/// The locks whose time after a release is in the README, each with the name of its place there.
+const HEADLINES: [(&str, &str); 5] = [
+    (OURS, "hand-over"),
+    ("minimal", "hand-over-minimal"),
+    ("redis-py", "hand-over-redis-py"),
+    ("rslock", "hand-over-rslock"),
+    ("redlock", "hand-over-redlock"),
+];
+
 impl Bench {
     pub fn hand_overs(&mut self) {
         // The server has one processor, and the clients the other. Otherwise some messages would have to wake a processor
@@ -26,9 +35,9 @@ impl Bench {
             if who == OURS {
                 let met = release <= 2.5 * ping && p99 <= 6.0 * ping;
                 self.report.target("at most 2.5 PINGs after a release (p99: 6)", met);
-                self.report.headlines.push(("hand-over", time(release)));
-            } else if who == "minimal" {
-                self.report.headlines.push(("hand-over-minimal", time(release)));
+            }
+            if let Some((_, place)) = HEADLINES.iter().find(|(lock, _)| *lock == who) {
+                self.report.headlines.push((place, time(release)));
             }
             locks.push(HandOver { who, release });
         }

@@ -48,7 +48,6 @@ impl Bench {
         let (shared, kilobytes) =
             self.held_by(&format!("{many} locks on a shared connection"), many, true);
         self.report.target("at most 2.5 KB a lock on a shared connection", kilobytes <= 2.5);
-        self.report.headlines.push(("memory", format!("{kilobytes:.1} KB")));
         let met = shared.checks_a_second.round() == 1.0;
         self.report.target("one check a second for all locks of a shared connection", met);
     }

@@ -1,4 +1,4 @@
-//! Runs the README's commands for the installation, and then its program in C.
+//! Runs the README's commands for the installation, and then its program in C and one in C++.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -10,6 +10,21 @@ use crate::support::{Server, skip};
 const BUILD: &str = "cmake -S . -B build -DPORTALOCK_RPATH=ON && cmake --build build";
 const INSTALL: &str = "cmake --install build";
 const COMPILE: &str = "cc my_program.c -o my_program $(pkg-config --cflags --libs portalock)";
+const COMPILE_CPP: &str =
+    "c++ -std=c++17 my_program.cpp -o my_program $(pkg-config --cflags --libs portalock)";
+const PROGRAM_CPP: &str = r#"
+    #include <portalock.hpp>
+    #include <cstdio>
+    #include <cstdlib>
+    #include <mutex>
+
+    int main()
+    {
+        portalock::client client(std::getenv("PORTALOCK_URL"));
+        portalock::lock lock(client, "hello");
+        std::lock_guard guard(lock);
+        std::puts("I am the only one here.");
+    }"#;
 const ALONE: &str = "I am the only one here.\n";
 /// In a mount namespace, this keeps an installation in /usr/local from the rest of the machine.
 const PRIVATE_SYSTEM: &str = r#"
@@ -25,7 +40,7 @@ fn readme() -> String {
     std::fs::read_to_string(root().join("README.md")).unwrap()
 }
 
-/// Runs these lines in a folder with a finished `build` and with the program of the README. Returns their output.
+/// Runs these lines in a folder with a finished `build` and with the two programs. Returns their output.
 fn follow(shell: &mut Command, lines: &[&str]) -> String {
     prefix();
     let _guard = lock_folders();
@@ -34,6 +49,7 @@ fn follow(shell: &mut Command, lines: &[&str]) -> String {
     let program = blocks.find(|block| block.contains("main(")).expect("no program in C");
     let program = program.replace("redis://127.0.0.1:6379", &server.url());
     std::fs::write(dir.path().join("my_program.c"), program).unwrap();
+    std::fs::write(dir.path().join("my_program.cpp"), PROGRAM_CPP).unwrap();
     std::os::unix::fs::symlink(work().join("both"), dir.path().join("build")).unwrap();
     shell.env_remove("PKG_CONFIG_PATH").env("PORTALOCK_URL", server.url());
     run(shell.args(["-ec", &lines.join("\n")]).current_dir(&dir))
@@ -41,7 +57,7 @@ fn follow(shell: &mut Command, lines: &[&str]) -> String {
 
 #[test]
 fn the_readme_has_the_tested_commands() {
-    for command in [BUILD, INSTALL, COMPILE] {
+    for command in [BUILD, INSTALL, COMPILE, COMPILE_CPP] {
         assert!(readme().contains(command), "{command}");
     }
 }
@@ -76,6 +92,15 @@ fn another_prefix_needs_only_the_line_that_the_installation_prints() {
     let install = format!(r#"eval "$({INSTALL} --prefix mine | grep -o 'export .*')""#);
     let lines = [&install, COMPILE, "mkdir elsewhere", "cd elsewhere", "../my_program"];
     assert_eq!(follow(&mut Command::new("sh"), &lines), ALONE);
+}
+
+/// The default of clang 14 is C++14, so this fails there if the flags do not ask for C++17.
+#[test]
+fn both_compilers_build_a_cpp_program_with_the_flags_of_the_readme() {
+    let install = format!(r#"eval "$({INSTALL} --prefix mine | grep -o 'export .*')""#);
+    let with_clang = COMPILE_CPP.replacen("c++", "clang++", 1);
+    let lines = [&install, COMPILE_CPP, "./my_program", &with_clang, "./my_program"];
+    assert_eq!(follow(&mut Command::new("sh"), &lines), ALONE.repeat(2));
 }
 
 #[test]
