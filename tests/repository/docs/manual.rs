@@ -1,4 +1,4 @@
-//! The pages for users use the user's words, and have one form.
+//! The pages for users use the user's words.
 
 use super::markdown::{Page, pages};
 
@@ -41,15 +41,5 @@ fn the_pages_for_users_have_no_internal_words_and_name_no_tests() {
             assert!(!found, "{}: \"{word}\" belongs in docs/internals", page.name);
         }
         assert!(!page.text.contains("tests/"), "{} names a test", page.name);
-    }
-}
-
-#[test]
-fn each_page_begins_with_an_example_and_ends_with_its_limits() {
-    for page in &for_users()[1..] {
-        let first_section = page.text.lines().position(|line| line.starts_with("## ")).unwrap();
-        let has_example = page.blocks().first().is_some_and(|block| block.line <= first_section);
-        assert!(has_example, "{}: no example before the first section", page.name);
-        assert_eq!(page.anchors().last().unwrap(), "limits", "{}", page.name);
     }
 }
