@@ -1,4 +1,7 @@
 //! On macOS, a thread that parks before and after a fork crashes. src/base/oneshot.rs has the safe way to wait.
+//!
+//! A contended `RwLock` can still park: if one thread reads an object while another frees it, changes its options or begins an
+//! acquire. That would have to happen to the forking thread both before and after the fork.
 
 use std::path::Path;
 
