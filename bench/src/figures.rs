@@ -9,6 +9,7 @@ mod faults;
 mod hand_overs;
 mod idle;
 mod languages;
+mod overload;
 mod pairs;
 mod recipes;
 mod server;
@@ -32,14 +33,15 @@ fn all_locks() -> impl Iterator<Item = &'static str> {
 
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 13] = [
+pub const SECTIONS: [(&str, Steps); 14] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
     ("baseline", &[Bench::baseline]),
     ("languages", &[Bench::languages, Bench::runs]),
     ("hand-overs", &[Bench::hand_overs, Bench::deaths, Bench::stopped_holder]),
     ("idle", &[Bench::held, Bench::cost_of_is_held]),
-    ("contention", &[Bench::deadlines, Bench::fairness, Bench::timeouts]),
+    ("contention", &[Bench::fairness, Bench::timeouts]),
+    ("overload", &[Bench::overload]),
     ("distance", &[Bench::distance]),
     ("crowds", &[Bench::rushes, Bench::readers]),
     ("recipes", &[Bench::free_permit, Bench::busy_permits, Bench::watchers, Bench::list]),

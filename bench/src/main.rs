@@ -48,10 +48,6 @@ fn main() {
         ["own", "crowd", url, name, count, shared, gap_us] => {
             return crowd::wait(url, name, count.parse().unwrap(), shared == "1", us(gap_us));
         }
-        ["own", "deadlines", url, name, count, deadline_us, hold_us, span_us] => {
-            let (deadline, hold, span) = (us(deadline_us), us(hold_us), us(span_us));
-            return crowd::deadlines(url, name, count.parse().unwrap(), deadline, hold, span);
-        }
         _ => {}
     }
     let (mut quick, mut save, mut only) = (false, false, Vec::new());

@@ -13,8 +13,6 @@ use crate::process::Worker;
 use crate::work::now;
 
 const LONG: Duration = Duration::from_secs(60);
-/// The processes of the clients with short deadlines.
-const PROCESSES: usize = 8;
 
 /// Returns a held lock. The others wait until the bench releases it.
 fn held(url: &str, name: &str) -> Lock {
@@ -43,26 +41,12 @@ impl Bench {
         Meter::new(self.server.connection())
     }
 
-    fn own_worker(&self, work: &str, name: &str, words: &[u128]) -> Worker {
-        let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-        command.args(["own", work, &self.server.url, name]);
-        command.args(words.iter().map(u128::to_string));
-        let mut worker = Worker::spawn(command);
+    fn crowd(&self, name: &str, count: usize, shared: bool, gap: Duration) -> Worker {
+        let [count, shared, gap] =
+            [count as u128, u128::from(shared), gap.as_micros()].map(|number| number.to_string());
+        let mut worker = Worker::own(&["crowd", &self.server.url, name, &count, &shared, &gap]);
         assert_eq!(worker.line(), "ready");
         worker
-    }
-
-    fn crowd(&self, name: &str, count: usize, shared: bool, gap: Duration) -> Worker {
-        let words = [count as u128, u128::from(shared), gap.as_micros()];
-        self.own_worker("crowd", name, &words)
-    }
-
-    pub fn deadlines(&mut self) {
-        self.report.table("short timeouts");
-        self.report.details(&["errors"]);
-        let (few, many) = self.pick((128, 256), (32, 64));
-        self.short_deadlines(few, Duration::from_millis(100), 300.0);
-        self.short_deadlines(many, Duration::from_millis(50), 200.0);
     }
 
     pub fn costs_of_hand_overs(&mut self) {
@@ -145,45 +129,5 @@ impl Bench {
         self.report.cell(&count.to_string(), "commands each", format!("{commands:.1}"));
         let met = took <= 3_000_000_000 && commands <= 60.0;
         self.report.target("all readers hold within 3 s, with at most 60 commands each", met);
-    }
-
-    /// Measures acquires with a short deadline. Each holder keeps the lock for 1 ms.
-    fn short_deadlines(&mut self, clients: usize, deadline: Duration, least: f64) {
-        // How long a thread waits for a processor changes from second to second, so the median of
-        // several runs counts.
-        let (runs, span) = self.pick((3, Duration::from_secs(2)), (1, Duration::from_millis(200)));
-        let mut ends: Vec<_> =
-            (0..runs).map(|run| self.deadlines_met(clients, deadline, span, run)).collect();
-        ends.sort_by_key(|[grants, ..]| *grants);
-        let [grants, timeouts, failures] = ends[runs / 2];
-        let rate = grants as f64 / span.as_secs_f64();
-        let all = (grants + timeouts + failures).max(1);
-        let share = 100.0 * grants as f64 / all as f64;
-        let ms = deadline.as_millis();
-        let figure = format!("{clients} clients that wait up to {ms} ms");
-        self.report.cell(&figure, "grants", format!("{rate:.0} /s"));
-        self.report.cell(&figure, "acquires that succeed", format!("{share:.0} %"));
-        self.report.cell(&figure, "errors", failures.to_string());
-        self.report
-            .target(&format!("{least} grants a second for {clients} clients"), rate >= least);
-    }
-
-    /// Returns the grants, the timeouts and the other failures in a time span.
-    fn deadlines_met(
-        &mut self,
-        clients: usize,
-        deadline: Duration,
-        span: Duration,
-        run: usize,
-    ) -> [u64; 3] {
-        let hold = Duration::from_millis(1);
-        let each = (clients / PROCESSES) as u128;
-        let words = [each, deadline.as_micros(), hold.as_micros(), span.as_micros()];
-        let name = format!("deadlines-{clients}-{run}");
-        let mut workers: Vec<_> =
-            (0..PROCESSES).map(|_| self.own_worker("deadlines", &name, &words)).collect();
-        workers.iter_mut().for_each(Worker::go);
-        let ends: Vec<[u64; 3]> = workers.iter_mut().map(Worker::json).collect();
-        [0, 1, 2].map(|i: usize| ends.iter().map(|end| end[i]).sum())
     }
 }
