@@ -87,6 +87,22 @@ fn the_daemon_dies_with_portalock() {
 }
 
 #[test]
+fn a_signal_reaches_the_daemon_although_portalock_has_yet_to_learn_of_the_end_of_the_command() {
+    let server = Server::start();
+    let is_over = server.dir().join("is-over");
+    let rest = format!("echo in; until [ -e {} ]; do sleep 0.01; done;", is_over.display());
+    let run =
+        start(&server, &["--hold-for-job", "--signal-command-only", "--session-timeout=1m"], &rest);
+    run.await_out("in");
+    run.signal(libc::SIGSTOP);
+    std::fs::write(&is_over, "").unwrap();
+    run.await_out(" runs");
+    run.signal(libc::SIGHUP);
+    run.signal(libc::SIGCONT);
+    run.await_out("reloads");
+}
+
+#[test]
 fn the_keys_of_a_terminal_reach_the_daemon() {
     let server = Server::start();
     let script = server.dir().join("daemon");

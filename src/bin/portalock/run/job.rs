@@ -99,6 +99,11 @@ impl<'a> Job<'a> {
         self.processes.command.and_then(Process::find).is_none_or(|command| command.is_stopped)
     }
 
+    /// Whether the command is gone, even if the guard has yet to report that. Needs /proc.
+    pub fn is_command_gone(&self) -> bool {
+        self.processes.command.and_then(Process::find).is_none()
+    }
+
     fn ended(&mut self, status: i32) -> Option<StateChange> {
         self.processes.command.take().map(|_| StateChange::Ended(ExitStatus::from_raw(status)))
     }

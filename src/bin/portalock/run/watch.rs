@@ -60,6 +60,8 @@ pub struct Watch<'a> {
     has_spared_rest: bool,
     /// A SIGCONT that is held back until the lock is known to be still held. Otherwise the job could resume after a loss.
     resume: Option<Notice>,
+    /// With `--hold-for-job`: signals that came after the end of the command, but before its status was known.
+    late_signals: Vec<Notice>,
 }
 
 impl<'a> Watch<'a> {
@@ -92,6 +94,7 @@ impl<'a> Watch<'a> {
             lost: false,
             has_spared_rest: false,
             resume: None,
+            late_signals: Vec::new(),
         })
     }
 
@@ -103,6 +106,7 @@ impl<'a> Watch<'a> {
             // command counts as having ended by itself.
             while let Some(news) = inbox.next(Some(Instant::now())) {
                 match news {
+                    News::Signal(notice) if self.is_late(notice) => self.late_signals.push(notice),
                     News::Signal(notice) => self.signalled(notice),
                     News::Lost(loss) => self.lost(loss.reason, &loss.message),
                     _ => {}
@@ -127,6 +131,11 @@ impl<'a> Watch<'a> {
                 Some(StateChange::Ended(status)) => self.end_remaining(status),
                 Some(StateChange::Stopped) => self.stopped(),
                 None => {}
+            }
+            if !matches!(self.phase, Phase::Running(_)) {
+                for notice in std::mem::take(&mut self.late_signals) {
+                    self.signalled(notice);
+                }
             }
             let next_look = match self.phase {
                 Phase::Running(_) => None,
@@ -160,6 +169,15 @@ impl<'a> Watch<'a> {
             self.job.pass_on(notice);
         }
         (needs_lock && !self.lost).then(|| self.deadline.next_look())
+    }
+
+    /// Whether a signal has missed the command, and may be meant for its successor. SIGTERM and SIGINT reach the whole job anyway.
+    fn is_late(&self, notice: Notice) -> bool {
+        self.arguments.hold_for_job
+            && matches!(self.phase, Phase::Running(_))
+            && !matches!(notice.signal, Signal::CHILD | Signal::CONT)
+            && !is_for_all(notice.signal)
+            && self.job.is_command_gone()
     }
 
     fn signalled(&mut self, notice: Notice) {
