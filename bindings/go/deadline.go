@@ -8,10 +8,6 @@ import (
 	"time"
 )
 
-// The library's limit ends this long after the deadline of a context. So the context ends first, and cancels the
-// acquire as it would without a deadline.
-const afterDeadline = 20 * time.Millisecond
-
 // A context that goes on for this long after its deadline is not bound by it. A wrapper that detaches a context may
 // still report its deadline, and so may a context with a fake clock.
 const mostLate = time.Second
@@ -31,17 +27,22 @@ func deadlineOf(ctx context.Context) time.Time {
 func (c *mutexCore) waitLimit(deadline, begun time.Time) C.int64_t {
 	limit := C.int64_t(C.PL_WAIT_FOREVER)
 	if c.timeout > 0 {
-		// Wait at least 1 ms, because 0 would mean one attempt.
-		if limit = milliseconds(c.timeout - time.Since(begun)); limit < 1 {
-			limit = 1
-		}
+		limit = atLeastOneMillisecond(c.timeout - time.Since(begun))
 	}
-	if !deadline.IsZero() && time.Until(deadline) < longestWait-afterDeadline {
-		if left := milliseconds(timeLeft(deadline) + afterDeadline); limit == C.PL_WAIT_FOREVER || left < limit {
+	if !deadline.IsZero() && time.Until(deadline) < longestWait {
+		if left := atLeastOneMillisecond(time.Until(deadline)); limit == C.PL_WAIT_FOREVER || left < limit {
 			return left
 		}
 	}
 	return limit
+}
+
+// atLeastOneMillisecond converts the time left for an acquire. A limit of 0 would mean a single attempt.
+func atLeastOneMillisecond(left time.Duration) C.int64_t {
+	if left < time.Millisecond {
+		return 1
+	}
+	return milliseconds(left)
 }
 
 // blameDeadline turns a failure after the deadline of ctx into the error of ctx, whose timer can be later than the

@@ -56,7 +56,7 @@ func TestTheDeadlineOfADetachedContextLimitsNoAcquire(t *testing.T) {
 	must(t, holder.Lock(background))
 	waited := begin(t, func() error { return waiter.Lock(lateContext{background, time.Now()}) })
 	eventually(t, "it waits", func() bool { return s.members(t, "busy") == 2 })
-	time.Sleep(5 * afterDeadline)
+	time.Sleep(100 * time.Millisecond)
 	must(t, holder.Unlock())
 	waited(nil)
 }
