@@ -27,7 +27,9 @@ mod tokens;
 pub mod wire;
 
 pub use confirmation::Confirmation;
-pub use contender::{Contender, Input, KnownBy, Output, Phase, Stop, Suspect, Timer, Timing};
+pub use contender::{
+    Arrived, Contender, Input, KnownBy, Output, Phase, Stop, Suspect, Timer, Timing,
+};
 pub(crate) use contender::{is_liveness_check, longest_check_gap};
 pub use health_checks::{Due, HealthChecks, Stake};
 pub use hold::{Claim, Deadline, Entry, Hold, StoredEntry, Verdict, reservation_life};

@@ -186,9 +186,10 @@ pub enum Mutant {
     WasteSeats,
     /// Never visits the lock channel from the line.
     NeverVisit,
-    /// Drops a reap scan when its acquire ends. If all acquires on a shared connection are shorter than a scan, no scan ever
-    /// finishes, and a silent member stays.
-    LeaveScanUnfinished,
+    /// Lets each request on a shared connection join by itself. Under overload none has the time for a grant or a reap scan.
+    NeverInherit,
+    /// Lets each request on a shared connection inherit the place of one that gives up, however much later it came.
+    InheritAnyPlace,
     /// Takes readers that hold the lock for readers that wait. A waiting reader then leaves the reap scan to them, although only
     /// waiters scan.
     RelyOnHolders,

@@ -9,7 +9,7 @@
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the checks.
-//! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`]: many runs.
+//! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`overload`], [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`]: many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 //! * [`routing`]: the way to the server, through DNS, sentinels or a cluster.
@@ -38,6 +38,7 @@ mod net;
 mod node;
 mod operator;
 mod order;
+mod overload;
 mod promise;
 mod readers;
 mod recipes;

@@ -39,6 +39,8 @@ pub struct Setup {
     pub answer_timeout: Moment,
     /// The longest time that a member may be silent, for each lock.
     pub unavailable: Vec<Moment>,
+    /// Whether each actor has a check interval of its own.
+    pub varies_options: bool,
     pub reply_first: bool,
     pub echoes: Echoes,
     /// The numbers of subscribers at which the server counts too high.
@@ -135,6 +137,7 @@ impl Setup {
             unavailable: (0..locks)
                 .map(|_| dice.pick(&[300 * MS, 500 * MS, SECOND]).max(patient))
                 .collect(),
+            varies_options: false,
             reply_first: dice.one_in(3),
             echoes: Echoes::Intact,
             miscounts: Vec::new(),
@@ -223,6 +226,9 @@ impl Setup {
         (settings.timeouts, settings.step, settings.mutant) =
             (self.timeouts(actor), span(self.step), self.mutant);
         settings.timing.channel_waiters = self.channel_waiters;
+        if self.varies_options {
+            settings.timing.check_interval += Duration::from_micros(actor as u64);
+        }
         Machine::new(settings)
     }
 

@@ -60,6 +60,7 @@ impl Join {
             Purpose::Acquire { is_impatient, expected } => {
                 let contender = Contender::new(self.id, self.mode, timing(is_impatient))
                     .with_clock(clock.first_id())
+                    .drawing_token(settings.tokens.is_some())
                     .until(self.deadline.map(|deadline| deadline.saturating_duration_since(now)));
                 (expected.prepare(contender), None)
             }

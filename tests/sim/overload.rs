@@ -1,0 +1,223 @@
+//! One lock gets more requests than it can serve. They come at random times, and give up after half a second.
+
+use portalock::Wait;
+use portalock::protocol::Mutant;
+
+use crate::agenda::{MS, Moment, SECOND, span};
+use crate::arrivals::{Pace, has_patient_waiter_got_it, member, world};
+use crate::dice::Dice;
+use crate::effort::{is_brief, share_of};
+use crate::faults::Fault;
+use crate::scenarios::HELD;
+use crate::setup::Role;
+use crate::world::World;
+
+const WORK: Moment = 10 * MS;
+const LIMIT: Moment = 500 * MS;
+const LOADS: [u64; 3] = [2, 5, 10];
+
+/// How a request gives up.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Limit {
+    Timeout,
+    /// As with a context in Go: the library knows the time, rounded up, and a cancel comes at that time.
+    Deadline,
+    /// The library does not know the time.
+    Cancel,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Flood {
+    round_trip: Moment,
+    /// The requests as a multiple of the possible grants.
+    load: u64,
+    limit: Limit,
+    hosts: usize,
+    is_shared: bool,
+    fencing: bool,
+    is_resp2: bool,
+    mutant: Option<Mutant>,
+}
+
+const FAR: Flood = Flood {
+    round_trip: 10 * MS,
+    load: 5,
+    limit: Limit::Deadline,
+    hosts: 4,
+    is_shared: false,
+    fencing: false,
+    is_resp2: false,
+    mutant: None,
+};
+
+impl Flood {
+    /// The least time from one grant to the next. A hand-over takes one round trip, and a fencing token another.
+    fn turn(self) -> Moment {
+        WORK + self.round_trip * if self.fencing { 2 } else { 1 }
+    }
+
+    /// Each thread makes one request in a cycle, at a time of its own.
+    fn requests(self, seed: u64, starts: Moment) -> Vec<Role> {
+        let (wait, cancel_after) = match self.limit {
+            Limit::Timeout => (Wait::For(span(LIMIT)), None),
+            Limit::Deadline => (Wait::For(span(LIMIT + MS)), Some(LIMIT)),
+            Limit::Cancel => (Wait::Forever, Some(LIMIT)),
+        };
+        let cycle = LIMIT + SECOND;
+        let mut dice = Dice::with_seed(!seed);
+        let role = |_| Role {
+            waits: [wait; 2],
+            pace: Some(Pace { every: cycle, cancel_after }),
+            fencing: self.fencing,
+            ..member(dice.index(self.hosts), 0, starts + dice.below(cycle), WORK)
+        };
+        (0..self.load * cycle / self.turn()).map(role).collect()
+    }
+
+    /// The world has one host more than the flood, with connections of its own.
+    fn world(self, seed: u64, actors: Vec<Role>, end: Moment) -> World {
+        let mut world = world(seed, actors, end, |setup| {
+            setup.latency = (self.round_trip * 9 / 20, self.round_trip * 11 / 20);
+            setup.hosts = self.hosts + 1;
+            setup.shares = vec![self.is_shared; self.hosts];
+            setup.shares.push(false);
+            setup.is_resp2 = self.is_resp2;
+            setup.mutant = self.mutant;
+        });
+        world.start();
+        world
+    }
+
+    /// Returns the percentage of the possible grants that are made once the queue is full.
+    fn served(self, seed: u64) -> u64 {
+        let (start, turns) = (3 * LIMIT, 150);
+        let end = start + turns * self.turn();
+        let mut world = self.world(seed, self.requests(seed, 0), end);
+        let [before, after] = [start, end].map(|at| {
+            world.run_until(at, |_| false);
+            world.stats.sections
+        });
+        assert_eq!(world.judge.violation, None, "{self:?}, seed {seed}");
+        100 * (after - before) / turns
+    }
+
+    fn must_serve(self, least: u64) {
+        for seed in 1..=share_of(3) {
+            let served = self.served(seed);
+            assert!(served >= least, "{self:?}, seed {seed}: {served} %");
+        }
+    }
+}
+
+fn each_load_and_distance(flood: Flood) {
+    for load in LOADS {
+        for round_trip in [MS, 10 * MS] {
+            Flood { load, round_trip, ..flood }.must_serve(70);
+        }
+    }
+}
+
+#[test]
+fn own_connections_get_most_of_the_possible_grants() {
+    each_load_and_distance(Flood { limit: Limit::Timeout, ..FAR });
+    each_load_and_distance(Flood { limit: Limit::Deadline, ..FAR });
+    each_load_and_distance(Flood { fencing: true, ..FAR });
+}
+
+#[test]
+fn shared_connections_get_most_of_the_possible_grants() {
+    let shared = Flood { is_shared: true, ..FAR };
+    for limit in [Limit::Timeout, Limit::Deadline, Limit::Cancel] {
+        each_load_and_distance(Flood { limit, ..shared });
+    }
+    each_load_and_distance(Flood { fencing: true, ..shared });
+}
+
+#[test]
+fn resp2_and_cancels_on_own_connections_still_get_some_grants() {
+    for load in [2, 5] {
+        Flood { load, is_resp2: true, ..FAR }.must_serve(10);
+        Flood { load, is_resp2: true, is_shared: true, ..FAR }.must_serve(30);
+    }
+    Flood { load: 2, limit: Limit::Cancel, ..FAR }.must_serve(45);
+}
+
+#[test]
+fn without_heirs_shared_connections_get_few_grants() {
+    let flood = Flood { load: 10, is_shared: true, mutant: Some(Mutant::NeverInherit), ..FAR };
+    assert!(flood.served(1) < 35);
+}
+
+#[test]
+fn each_shared_connection_overtakes_a_patient_waiter_at_most_once() {
+    for (hosts, is_shared) in [(2, true), (4, true), (16, true), (4, false)] {
+        for (first_hold, seed) in [MS, 1_500 * MS].into_iter().cycle().zip(1..=2 * share_of(4)) {
+            let flood = Flood { hosts, is_shared, ..FAR };
+            let (comes, end) = (SECOND + seed * 37 * MS, 6 * SECOND);
+            let mut actors = vec![member(hosts, 0, 0, first_hold), member(hosts, 0, comes, MS)];
+            actors.extend(flood.requests(seed, HELD));
+            let mut world = flood.world(seed, actors, end);
+            // By this time, all requests that came before the patient one have ended.
+            world.run_until(comes + LIMIT, has_patient_waiter_got_it);
+            let before = world.stats.sections;
+            world.run_until(end, has_patient_waiter_got_it);
+            assert_eq!(world.judge.violation, None);
+            assert!(has_patient_waiter_got_it(&world), "{flood:?}, seed {seed}");
+            let overtaken = world.stats.sections - before;
+            assert!(overtaken <= hosts as u64, "{flood:?}, seed {seed}: {overtaken} times");
+        }
+    }
+}
+
+/// Behind one long holder, which may be dead, a request on host 1 gives up after `limit`. A later request waits on the same
+/// shared connection, and `others` have come between the two. Tells whether all are served in their order.
+fn order_is_kept(
+    is_dead: bool,
+    others: u64,
+    reads: u64,
+    limit: u64,
+    mutant: Option<Mutant>,
+) -> bool {
+    let pace = Some(Pace { every: 3_600 * SECOND, cancel_after: Some(limit * MS) });
+    let mut actors =
+        vec![member(0, 0, 0, 2 * SECOND), Role { pace, ..member(1, reads, 200 * MS, MS) }];
+    actors.extend((0..others).map(|n| member(2 + n as usize, 0, (300 + 100 * n) * MS, MS)));
+    actors.push(member(1, reads, SECOND, MS));
+    let world = world(limit, actors, 2 * SECOND, |setup| {
+        setup.hosts = 8;
+        setup.shares = vec![true; 8];
+        setup.latency = (5 * MS, 5 * MS);
+        setup.planned.extend(is_dead.then_some((150 * MS, Fault::Vanish, 600 * SECOND)));
+        setup.mutant = mutant;
+    });
+    let outcome = world.run();
+    outcome.violation.is_none() && outcome.overtaken_by == 0
+}
+
+#[test]
+fn behind_one_holder_a_request_that_gives_up_changes_no_order() {
+    for case in [(false, 1, 0), (false, 6, 0), (false, 1, 8), (true, 1, 0), (true, 6, 0)] {
+        let (is_dead, others, reads) = case;
+        // The steps are shorter than a round trip, so the first request also gives up during a ping.
+        for limit in (1_000..1_500).step_by(if is_brief() { 37 } else { 9 }) {
+            assert!(order_is_kept(is_dead, others, reads, limit, None), "{case:?}, {limit} ms");
+        }
+    }
+    assert!(!order_is_kept(false, 1, 0, 1_000, Some(Mutant::InheritAnyPlace)));
+}
+
+/// The holds take no time, so the last waiter gets the lock shortly before its timeout.
+#[test]
+fn nobody_leaves_a_line_that_can_be_served_in_time() {
+    for seed in 1..=share_of(8) {
+        let flood = Flood { hosts: 2, ..FAR };
+        let burst = |wait| {
+            let request = |n: usize| Role { waits: [wait; 2], ..member(n % 2, 0, 0, 0) };
+            flood.world(seed, (0..40).map(request).collect(), SECOND)
+        };
+        let mut patient = burst(Wait::For(span(790 * MS)));
+        patient.run_until(10 * SECOND, |world| world.stats.sections == 40);
+        let hurried = burst(Wait::For(span(patient.now + 4 * flood.round_trip))).run_on();
+        assert_eq!((hurried.violation, hurried.stats.timeouts), (None, 0), "seed {seed}");
+    }
+}
