@@ -1,0 +1,84 @@
+//! A request gives up, and the next one on the shared connection takes over its membership.
+
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+use portalock::{Lock, LockOptions, Result, Status, Wait};
+
+use crate::support::proxy::Proxy;
+use crate::support::{Server, wait_until};
+use crate::{LONG, client, failure, fenced_lock, lock, ms, sharing_client};
+
+fn start(lock: &Lock, timeout: Duration) -> Receiver<Result<()>> {
+    let (send, outcome) = channel();
+    let done = Box::new(move |result: &Result<()>| drop(send.send(result.clone())));
+    lock.start_acquire(None, Wait::For(timeout), Some(done)).unwrap();
+    outcome
+}
+
+/// Cancels a request while the server has not got its join. Returns the next request, once that holds the lock.
+fn heir_of(server: &Server, proxy: &Proxy, [first, second]: [LockOptions; 2]) -> Lock {
+    let sharing = sharing_client(&proxy.url());
+    let opens = sharing.lock("other", first.clone()).unwrap();
+    opens.acquire(Wait::For(LONG)).unwrap();
+    let [first, second] = [first, second].map(|options| sharing.lock("job", options).unwrap());
+    proxy.hold();
+    let (first_outcome, second_outcome) = (start(&first, LONG), start(&second, LONG));
+    first.cancel();
+    assert_eq!(failure(first_outcome.recv().unwrap()).status(), Status::Cancelled);
+    proxy.resume();
+    second_outcome.recv().unwrap().unwrap();
+    assert_eq!(server.members("job"), 1);
+    second
+}
+
+fn options(label: &str, reconnect: bool) -> LockOptions {
+    let mut options = LockOptions::new();
+    options.label(label).unwrap().reconnect(reconnect);
+    options
+}
+
+#[test]
+fn an_heir_has_its_own_label_token_and_period() {
+    for reconnect in [false, true] {
+        let server = Server::start();
+        let proxy = Proxy::before(server.port());
+        let mut own = options("heir", reconnect);
+        own.fencing(true).hold_at_least(LONG * 10).unwrap();
+        let heir = heir_of(&server, &proxy, [options("first", reconnect), own]);
+        let other = client(&server.url());
+        let [holder] = other.holders("job", LONG).unwrap().try_into().unwrap();
+        assert_eq!(holder.label.as_deref(), Some("heir"));
+        assert!(heir.fencing_token().is_some());
+        heir.release_wait(LONG).unwrap();
+        assert_eq!(failure(lock(&other, "job").try_acquire()).status(), Status::Locked);
+    }
+}
+
+#[test]
+fn an_heir_has_its_own_limit_and_the_request_that_gave_up_leaves_nothing() {
+    for reconnect in [false, true] {
+        let server = Server::start();
+        let proxy = Proxy::before(server.port());
+        let (mut first, mut own) = (options("first", reconnect), options("heir", reconnect));
+        first.fencing(true).hold_at_least(LONG * 10).unwrap();
+        own.hold_at_most(ms(1_500)).unwrap();
+        let heir = heir_of(&server, &proxy, [first, own]);
+        assert_eq!(heir.fencing_token(), None);
+        assert!(wait_until(LONG, || !heir.is_held()));
+        fenced_lock(&client(&server.url()), "job").acquire(Wait::For(LONG)).unwrap();
+    }
+}
+
+#[test]
+fn an_heir_says_that_the_server_is_silent() {
+    let server = Server::start();
+    let proxy = Proxy::before(server.port());
+    let sharing = sharing_client(&proxy.url());
+    let [opens, first, second] = ["other", "job", "job"].map(|name| lock(&sharing, name));
+    opens.acquire(Wait::For(LONG)).unwrap();
+    proxy.hold();
+    let (_, outcome) = (start(&first, LONG), start(&second, ms(2_000)));
+    first.cancel();
+    assert_eq!(failure(outcome.recv().unwrap()).status(), Status::Unresponsive);
+}
