@@ -190,6 +190,10 @@ pub enum Mutant {
     NeverInherit,
     /// Lets each request on a shared connection inherit the place of one that gives up, however much later it came.
     InheritAnyPlace,
+    /// Gives a waiter its heir's id without a new join, although all members know it by the earlier id.
+    HeirChangesId,
+    /// An heir does not count the key checks that are under way. It then takes the answer to one of them for that to its own.
+    HeirForgetsKeyChecks,
     /// Takes readers that hold the lock for readers that wait. A waiting reader then leaves the reap scan to them, although only
     /// waiters scan.
     RelyOnHolders,

@@ -16,6 +16,7 @@ use portalock::protocol::{
 use crate::case::Case;
 use crate::fingerprint::{ByFingerprint, ByWord, of_value};
 use crate::foreign::code_of;
+use crate::heir::{Heir, MAX_HEIRS};
 use crate::hold;
 use crate::message::{Kind, Message, deliveries, state_code};
 use crate::world::{Set, just};
@@ -67,6 +68,7 @@ pub enum Stimulus {
     Stop(Stop),
     /// A timer of its hold.
     Hold(protocol::hold::Timer),
+    LeaveTo(Heir),
 }
 
 impl Stimulus {
@@ -76,6 +78,7 @@ impl Stimulus {
             Self::Timer(timer) => 1 << 20 | u64::from(timer),
             Self::Stop(stop) => 2 << 20 | stop as u64,
             Self::Hold(timer) => 3 << 20 | timer as u64,
+            Self::LeaveTo(heir) => 3 << 20 | 1 << 8 | u64::from(heir.code()),
         }
     }
 }
@@ -134,12 +137,18 @@ pub struct Facts {
     pub hold_armed: [bool; 2],
     /// Whether it has a hold that has not reported a grant.
     pub is_unreported: bool,
+    /// Which id it has. See [`Book::id`].
+    pub id_code: u8,
+    /// Whether each of [`Heir::ALL`] may take it over.
+    pub may_leave_to: [bool; Heir::ALL.len()],
 }
 
 pub struct Book<'a> {
     case: &'a Case,
     contenders: Vec<(Contender, Option<Hold>)>,
     facts: Vec<Facts>,
+    /// For each acquire, the ids that its contenders have had.
+    ids: Vec<Vec<HolderId>>,
     numbers: ByFingerprint<Actor>,
     reactions: ByWord<Reaction>,
     effects: Vec<Effect>,
@@ -152,11 +161,14 @@ impl<'a> Book<'a> {
             armed: [false; TIMERS.len()],
             hold_armed: [false; 2],
             is_unreported: false,
+            id_code: 0,
+            may_leave_to: [false; Heir::ALL.len()],
         };
         Self {
             case,
             contenders: vec![(gone(), None); 3],
             facts: vec![nobody; 3],
+            ids: case.plans.iter().map(|plan| vec![plan.id]).collect(),
             numbers: ByFingerprint::default(),
             reactions: ByWord::default(),
             effects: Vec::new(),
@@ -180,13 +192,35 @@ impl<'a> Book<'a> {
         self.contenders.len()
     }
 
-    pub fn start(&mut self, who: u8) -> Reaction {
-        let plan = self.case.plan(who);
-        let mut begun =
-            Contender::new(plan.id, plan.wants, self.timing()).with_mutant(self.case.mutant);
-        if let Some(shared_id) = self.case.shared_id(who) {
-            begun.move_to_shared_connection(shared_id);
+    /// Returns an id of an acquire. Code 0 is the planned one. The others are those of heirs that have joined as newcomers, and
+    /// those that a waiter from the line has raised.
+    pub fn id(&self, who: u8, code: u8) -> HolderId {
+        self.ids[usize::from(who)][usize::from(code)]
+    }
+
+    fn id_code(&mut self, who: u8, id: HolderId) -> u8 {
+        let ids = &mut self.ids[usize::from(who)];
+        if let Some(code) = ids.iter().position(|known| *known == id) {
+            return code as u8;
         }
+        assert!(ids.len() < 8, "a message cannot tell more ids apart");
+        ids.push(id);
+        ids.len() as u8 - 1
+    }
+
+    /// Returns the new contender of an acquire, or of its heir with this number.
+    fn new_contender(&self, who: u8, heir: u8) -> Contender {
+        let id = self.case.id_of_heir(who, heir);
+        let mut contender = Contender::new(id, self.case.plan(who).wants, self.timing())
+            .with_mutant(self.case.mutant);
+        if let Some(shared_id) = self.case.shared_id(who) {
+            contender.move_to_shared_connection(shared_id);
+        }
+        contender
+    }
+
+    pub fn start(&mut self, who: u8) -> Reaction {
+        let mut begun = self.new_contender(who, 0);
         if self.case.timeouts > 0 || self.case.hasty {
             begun =
                 begun.until(Some(if self.case.hasty { Time::from_millis(1) } else { Time::MAX }));
@@ -210,6 +244,39 @@ impl<'a> Book<'a> {
         if let Some(reaction) = self.reactions.get(&key) {
             return *reaction;
         }
+        let reaction = match stimulus {
+            Stimulus::LeaveTo(heir) => self.leave_to(actor, who, heir),
+            _ => self.handle(actor, who, stimulus),
+        };
+        self.reactions.insert(key, reaction);
+        reaction
+    }
+
+    fn heirs_allowed(&self, contender: &Contender, who: u8) -> [bool; Heir::ALL.len()] {
+        // A hold lets a grant pass on only while it awaits its token, and no hold of the model draws one.
+        let keeps_grant = contender.phase() == Phase::Held && self.case.guard(who).is_some();
+        Heir::ALL.map(|heir| {
+            heir.number <= self.case.plan(who).heirs
+                && !keeps_grant
+                && contender.may_leave_to(&self.new_contender(who, heir.number), heir.arrived())
+        })
+    }
+
+    /// Does what `Membership::leave_to` does.
+    fn leave_to(&mut self, actor: Actor, who: u8, heir: Heir) -> Reaction {
+        let (mut contender, before) = self.contenders[actor as usize].clone();
+        contender.leave_to(&self.new_contender(who, heir.number), heir.arrived());
+        let from = self.effects.len() as u32;
+        let mut hold = hold::of(self.case, who, self.timing());
+        if let (Some(hold), Some(mut before)) = (&mut hold, before) {
+            hold.succeed(&before);
+            hold::tell(&mut before, protocol::hold::Input::Leaves, who, &mut self.effects);
+        }
+        let reaction = self.enter(contender, hold, None, who, false);
+        Reaction { effects: (from, reaction.effects.1), ..reaction }
+    }
+
+    fn handle(&mut self, actor: Actor, who: u8, stimulus: Stimulus) -> Reaction {
         let (before, hold) = &self.contenders[actor as usize];
         let is_open = before.phase() == Phase::Waiting && !before.is_resolved();
         let mut after = before.clone();
@@ -221,9 +288,7 @@ impl<'a> Book<'a> {
         if for_hold.is_none() && !is_for_a_former_ticket(before, stimulus) {
             after.handle(Time::ZERO, self.input(before, who, stimulus));
         }
-        let reaction = self.enter(after, hold.clone(), for_hold, who, is_open);
-        self.reactions.insert(key, reaction);
-        reaction
+        self.enter(after, hold.clone(), for_hold, who, is_open)
     }
 
     fn enter(
@@ -246,7 +311,7 @@ impl<'a> Book<'a> {
         }
         self.effects = effects;
         let effects = (from, self.effects.len() as u32);
-        Reaction { next: self.number((after, hold)), resolves, effects }
+        Reaction { next: self.number((after, hold), who), resolves, effects }
     }
 
     /// Carries out the outputs of a contender, and tells its hold.
@@ -283,7 +348,7 @@ impl<'a> Book<'a> {
         }
     }
 
-    fn number(&mut self, both: (Contender, Option<Hold>)) -> Actor {
+    fn number(&mut self, both: (Contender, Option<Hold>), who: u8) -> Actor {
         let (contender, hold) = &both;
         if contender.phase() == Phase::Gone {
             return GONE;
@@ -291,33 +356,56 @@ impl<'a> Book<'a> {
         let next = self.contenders.len() as Actor;
         let number = *self.numbers.entry(of_value(&both)).or_insert(next);
         if number == next {
+            let id_code = self.id_code(who, contender.id());
             self.facts.push(Facts {
                 phase: contender.phase(),
                 armed: TIMERS.map(|timer| contender.due(timer).is_some()),
                 hold_armed: hold.as_ref().map_or([false; 2], hold::armed),
                 is_unreported: hold.as_ref().is_some_and(|hold| !hold.is_held()),
+                id_code,
+                may_leave_to: self.heirs_allowed(contender, who),
             });
             self.contenders.push(both);
         } else if self.case.audited {
-            self.audit(contender, &self.contenders[number as usize].0);
+            self.audit(contender, number, who);
         }
         number
     }
 
     /// Checks two contenders with the same hash. For every input they must do the same, and must
     /// have the same hash again.
-    fn audit(&self, one: &Contender, other: &Contender) {
-        let me = self.case.who_is(one.id());
+    fn audit(&self, one: &Contender, known: Actor, me: u8) {
+        let other = &self.contenders[known as usize].0;
+        let mut heirs = Vec::new();
+        for is_late in [false, true] {
+            // This heir comes after all that either contender may have had.
+            let heir = Heir { number: MAX_HEIRS + 1, is_late };
+            let next = self.new_contender(me, heir.number);
+            if self.case.plan(me).heirs > 0 {
+                let is_allowed = one.may_leave_to(&next, heir.arrived());
+                assert_eq!(
+                    is_allowed,
+                    other.may_leave_to(&next, heir.arrived()),
+                    "{one:?} {other:?}"
+                );
+                heirs.extend(is_allowed.then_some(Stimulus::LeaveTo(heir)));
+            }
+        }
         let told = |contender: &Contender, stimulus| {
             let mut after = contender.clone();
-            after.handle(Time::ZERO, self.input(contender, me, stimulus));
+            match stimulus {
+                Stimulus::LeaveTo(heir) => {
+                    after.leave_to(&self.new_contender(me, heir.number), heir.arrived());
+                }
+                _ => after.handle(Time::ZERO, self.input(contender, me, stimulus)),
+            }
             let mut effects = Vec::new();
             while let Some(output) = after.next_output() {
                 effects.extend(self.effect_of(output, me, &after));
             }
             (effects, TIMERS.map(|timer| after.due(timer).is_some()), of_value(&after))
         };
-        for stimulus in self.stimuli() {
+        for stimulus in self.stimuli(me, self.facts(known).id_code).chain(heirs) {
             assert_eq!(
                 told(one, stimulus),
                 told(other, stimulus),
@@ -326,11 +414,17 @@ impl<'a> Book<'a> {
         }
     }
 
-    fn stimuli(&self) -> impl Iterator<Item = Stimulus> {
-        let messages = self.case.acquires().flat_map(|who| {
+    /// `id_code` says which id the own pings of `me` have.
+    fn stimuli(&self, me: u8, id_code: u8) -> impl Iterator<Item = Stimulus> {
+        let messages = self.case.acquires().flat_map(move |who| {
             deliveries().flat_map(move |kind| {
+                let t = if kind == Kind::Ping && who == me { id_code } else { 0 };
                 (0..24).map(move |n| {
-                    Message::new(kind, who).stale(n % 2 == 1).count(n / 2 % 3).beside(n / 6)
+                    Message::new(kind, who)
+                        .third(t)
+                        .stale(n % 2 == 1)
+                        .count(n / 2 % 3)
+                        .beside(n / 6)
                 })
             })
         });
@@ -343,7 +437,9 @@ impl<'a> Book<'a> {
             Stimulus::Delivery(message) => self.delivered(contender, who, message),
             Stimulus::Timer(timer) => Input::Timer(TIMERS[usize::from(timer)]),
             Stimulus::Stop(stop) => Input::Stop(stop),
-            Stimulus::Hold(_) => unreachable!("it is not for the contender"),
+            Stimulus::Hold(_) | Stimulus::LeaveTo(_) => {
+                unreachable!("it is no input of the contender")
+            }
         }
     }
 
@@ -358,7 +454,7 @@ impl<'a> Book<'a> {
                 Input::Joined { members: n, writers, line: m }
             }
             Kind::Drawn => Input::Drawn(Some(Ticket(n))),
-            // The contender keeps its id, as if all clocks agreed.
+            // The call asks for no higher id, as if all clocks agreed.
             Kind::Come => {
                 let passed = (m > 0).then_some(Passed { head: Ticket(m), until: Ticket(t.into()) });
                 Input::Come(Come { passed, ..Come::UNCALLED })
@@ -390,7 +486,7 @@ impl<'a> Book<'a> {
             Kind::Left if message.n == WITHOUT_ID => {
                 Input::Event(Event::Left(protocol::HolderId::NOBODY))
             }
-            Kind::Left => Input::Event(Event::Left(self.case.plan(who).id)),
+            Kind::Left => Input::Event(Event::Left(self.id(who, t))),
             Kind::Unsubscribed => Input::Unsubscribed,
             Kind::Alive => Input::Alive,
             Kind::Counter => {
@@ -420,7 +516,7 @@ impl<'a> Book<'a> {
         }
         let plan = self.case.plan(who);
         let asker = portalock::protocol::Asker::Member {
-            id: plan.id,
+            id: self.id(who, message.t),
             wants: plan.wants,
             shared_id: self.case.shared_id(who),
             ticket: None,
@@ -446,7 +542,7 @@ impl<'a> Book<'a> {
         }
         let state = message.state();
         let plan = self.case.plan(who);
-        let id = portalock::protocol::MemberId::Hex(plan.id);
+        let id = portalock::protocol::MemberId::Hex(self.id(who, message.t));
         let standing = Standing::Queue { wants: plan.wants, state };
         Record { id, shared_id: self.case.shared_id(who), ticket: None, standing }
     }
@@ -545,7 +641,7 @@ impl<'a> Book<'a> {
 
     fn asked_by(&self, to: &ReplyTo) -> (u8, bool) {
         let ReplyTo::Token(token) = to else { unreachable!("all members use tokens") };
-        let who = self.case.who_is(HolderId(token >> 63 << 63));
+        let who = self.case.who_is(HolderId(token >> 2 << 2));
         (who, *token == self::token(self.id_of(who), true))
     }
 }

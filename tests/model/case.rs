@@ -3,6 +3,7 @@
 use portalock::protocol::{HolderId, KnownBy, Mode, Mutant, SharedConnectionId};
 
 use crate::foreign::{ForeignMember, Version};
+use crate::heir::MAX_HEIRS;
 use crate::steps::Property;
 
 /// The most acquires in one case. A set of acquires has to fit into a byte, together with a foreign
@@ -17,6 +18,8 @@ pub struct Plan {
     pub after: Option<u8>,
     pub wants: Mode,
     pub id: HolderId,
+    /// The number of heirs that may take over its contender, one after the other.
+    pub heirs: u8,
 }
 
 /// What the holds of a member keep on the node.
@@ -48,6 +51,8 @@ pub struct Case {
     pub refuses_looks: bool,
     /// One for each member. Without any, the contenders have no holds.
     guards: Vec<Guard>,
+    /// The distance from the id of an acquire to that of its heir, and on to that of the next heir.
+    heir_gap: u128,
     /// The number of pattern subscribers. They receive pings and never answer.
     pub patterns: u8,
     /// Whether the node runs a pipeline in one step.
@@ -108,7 +113,7 @@ impl Case {
                 let after = plans.iter().rposition(|p| p.member == member).map(|at| at as u8);
                 let wants = if *letter == b'W' { Mode::Exclusive } else { Mode::Shared };
                 let id = HolderId((plans.len() as u128 + 1) << 64);
-                plans.push(Plan { member, after, wants, id });
+                plans.push(Plan { member, after, wants, id, heirs: 0 });
             }
         }
         assert!(plans.len() <= MAX_ACQUIRES);
@@ -122,6 +127,7 @@ impl Case {
             other_counter: false,
             refuses_looks: false,
             guards: Vec::new(),
+            heir_gap: 1 << 72,
             patterns: 0,
             one_pipeline: false,
             reply_first: false,
@@ -200,6 +206,29 @@ impl Case {
 
     pub fn guard(&self, who: u8) -> Option<Guard> {
         self.guards.get(usize::from(self.plan(who).member)).copied()
+    }
+
+    /// Lets each acquire have so many heirs, and puts those with any on a shared connection. The ids of heirs are above those of
+    /// all acquires. Call this after [`ids`](Self::ids).
+    pub fn heirs(mut self, heirs: &[u8]) -> Self {
+        assert_eq!(heirs.len(), self.plans.len());
+        for (plan, heirs) in self.plans.iter_mut().zip(heirs) {
+            assert!(*heirs <= MAX_HEIRS);
+            plan.heirs = *heirs;
+            // A waiter from the line may raise the time in its id to that of another id. The random part keeps the two apart.
+            plan.id.0 |= u128::from(plan.member) << 32;
+        }
+        self.named(&format!("heirs {heirs:?}"))
+    }
+
+    /// Gives the heirs of an acquire ids below that of the next acquire.
+    pub fn early_heirs(self) -> Self {
+        Self { heir_gap: 1 << 61, ..self.named("early heirs") }
+    }
+
+    /// Returns the id with which a request would join by itself. `heir` counts from 1, and 0 is the acquire itself.
+    pub fn id_of_heir(&self, who: u8, heir: u8) -> HolderId {
+        HolderId(self.plan(who).id.0 + u128::from(heir) * self.heir_gap)
     }
 
     pub fn patterns(self, patterns: u8) -> Self {
@@ -327,7 +356,8 @@ impl Case {
 
     /// Returns the shared connection of an acquire, if there is one.
     pub fn shared_id(&self, who: u8) -> Option<SharedConnectionId> {
-        self.linked.then(|| SharedConnectionId(u128::from(self.plan(who).member)))
+        let plan = self.plan(who);
+        (self.linked || plan.heirs > 0).then_some(SharedConnectionId(u128::from(plan.member)))
     }
 
     /// Returns what the name of an acquire's connection says.

@@ -43,7 +43,10 @@ impl Rules<'_> {
                 };
                 world.entries.reservations &= !just(who);
                 world.entries.reservations |= if verdict == Verdict::Kept { just(who) } else { 0 };
-                self.deliver(world, who, hold::claimed(who, verdict));
+                // A stale claim is that of a request that has left its contender to an heir.
+                if !command.stale {
+                    self.deliver(world, who, hold::claimed(who, verdict));
+                }
             }
             Kind::Unreserve => world.entries.reservations &= !just(who),
             Kind::StorePeriod => world.entries.periods |= just(who),

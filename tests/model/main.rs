@@ -6,6 +6,7 @@
 //! * [`message`]: the messages. A ping number becomes "latest" or "stale".
 //! * [`book`]: all contenders so far. Each one runs each input once.
 //! * [`hold`], [`entries`]: the hold beside a contender, and its reservation and period on the node.
+//! * [`heir`]: a request that takes over the contender of one that gives up.
 //! * [`world`]: one state of the whole model, and its form as bytes.
 //! * [`node`]: what each command does on the server.
 //! * [`steps`]: the possible next steps, their results, and the properties that must hold.
@@ -22,6 +23,7 @@ mod explore;
 mod fingerprint;
 mod foreign;
 mod foreign_members;
+mod heir;
 mod hold;
 mod live;
 mod message;
@@ -31,6 +33,7 @@ mod steps;
 mod world;
 
 mod cases;
+mod heirs;
 mod holds;
 #[cfg(feature = "mutants")]
 mod mutants;

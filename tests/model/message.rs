@@ -223,7 +223,7 @@ pub struct Message {
     pub n: u8,
     /// A second count.
     pub m: u8,
-    /// A third count.
+    /// A third count. In a ping, a pong, a `left` event and their commands, it says which id the sender had (see `Book::id`).
     pub t: u8,
 }
 

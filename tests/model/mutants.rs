@@ -173,3 +173,18 @@ fn the_faults_of_a_hold_are_found() {
     breaks(Exclusion, Mutant::UnknownIsFree, case([Period, Period]).refused_looks(1));
     breaks(Progress, Mutant::KeepEntry, case([Reservation, ChecksKeys]));
 }
+
+/// The third member waits for the earlier id, and the heir waits for the third member.
+#[test]
+fn heir_changes_id_is_found() {
+    let case = Case::new(&["W", "W", "W"]).heirs(&[0, 1, 0]).linked().timerless();
+    breaks_reduced(Property::Progress, Mutant::HeirChangesId, case);
+}
+
+/// The key check of the join finds nothing. The other member then begins its period, and leaves before the heir's ping.
+#[test]
+fn heir_forgets_key_checks_is_found() {
+    use crate::case::Guard::Period;
+    let case = Case::new(&["W", "W"]).guarded(&[Period, Period]).heirs(&[1, 0]);
+    breaks(Property::Exclusion, Mutant::HeirForgetsKeyChecks, case);
+}

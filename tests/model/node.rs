@@ -43,7 +43,7 @@ impl Rules<'_> {
                 let seen = u8::from(world.foreign.subscribed);
                 self.deliver(world, who, Message::new(Kind::TurnSeen, who).count(seen));
             }
-            Kind::PublishWriters => self.publish_writers(world, who, reply(Kind::AskedExact)),
+            Kind::PublishWriters => self.publish_writers(world, command, reply(Kind::AskedExact)),
             Kind::Draw => {
                 world.tickets += 1;
                 world.at_mut(who).ticket = world.tickets;
@@ -72,11 +72,11 @@ impl Rules<'_> {
                 self.deliver(world, who, asked);
             }
             Kind::Publish => {
-                self.publish_ping(world, who, stale);
+                self.publish_ping(world, command);
                 self.keep_receivers(world, who, members + self.case.patterns);
             }
             Kind::PublishExact => {
-                self.publish_exact(world, who, reply(Kind::AskedExact));
+                self.publish_exact(world, command, reply(Kind::AskedExact));
             }
             Kind::FindMembers => {
                 let others = world.subscribers(self.case) & !just(who);
@@ -98,7 +98,7 @@ impl Rules<'_> {
                 self.deliver(world, who, Message::new(Kind::Unsubscribed, who));
             }
             Kind::PublishLeft => {
-                self.publish(world, Message::new(Kind::Left, who).count(command.n))
+                self.publish(world, Message::new(Kind::Left, who).count(command.n).third(command.t))
             }
             Kind::Look | Kind::Claim | Kind::Unreserve | Kind::StorePeriod => {
                 self.serve_entries(world, who, command);
@@ -183,12 +183,13 @@ impl Rules<'_> {
         }
     }
 
-    fn publish_ping(&self, world: &mut World, who: u8, stale: bool) {
+    fn publish_ping(&self, world: &mut World, command: Message) {
+        let Message { who, stale, t, .. } = command;
         world.at_mut(who).pinged = !stale;
         if !stale && world.is_active(who) {
             world.at_mut(who).owed = world.subscribers(self.case) & !just(who);
         }
-        self.publish(world, Message::new(Kind::Ping, who).stale(stale));
+        self.publish(world, Message::new(Kind::Ping, who).stale(stale).third(t));
     }
 
     /// The library combines the two replies. In the model the second command contains the first
@@ -204,7 +205,8 @@ impl Rules<'_> {
         });
     }
 
-    fn publish_exact(&self, world: &mut World, who: u8, reply: Message) {
+    fn publish_exact(&self, world: &mut World, command: Message, reply: Message) {
+        let who = command.who;
         if self.case.refuses_exact {
             let refused = Message::new(Kind::Refused, who).stale(reply.stale);
             return self.deliver(world, who, refused);
@@ -212,7 +214,7 @@ impl Rules<'_> {
         if self.case.reply_first {
             self.deliver(world, who, reply);
         }
-        self.publish_ping(world, who, reply.stale);
+        self.publish_ping(world, command);
         if !self.case.reply_first {
             self.deliver(world, who, reply);
         }
@@ -229,7 +231,7 @@ impl Rules<'_> {
         let follows = to.reply_stale == answer.stale || (to.keeps_reply && answer.stale);
         if to.subscribed && follows {
             let pong = Message::new(Kind::Pong, from).stale(answer.stale).count(answer.n);
-            self.deliver(world, answer.who, pong);
+            self.deliver(world, answer.who, pong.third(answer.t));
         }
     }
 
@@ -243,7 +245,8 @@ impl Rules<'_> {
         (world.subscribers(self.case) & !readers).count_ones() as u8
     }
 
-    fn publish_writers(&self, world: &mut World, who: u8, reply: Message) {
+    fn publish_writers(&self, world: &mut World, command: Message, reply: Message) {
+        let who = command.who;
         if self.case.refuses_exact {
             let refused = Message::new(Kind::Refused, who).stale(reply.stale);
             return self.deliver(world, who, refused);
@@ -251,7 +254,7 @@ impl Rules<'_> {
         let stale = reply.stale;
         world.at_mut(who).pinged = !stale;
         let mut owing = 0;
-        let ping = Message::new(Kind::Ping, who).stale(stale).count(1);
+        let ping = Message::new(Kind::Ping, who).stale(stale).count(1).third(command.t);
         if world.foreign.subscribed {
             world.foreign.inbox.push(ping);
             owing |= just(self.case.foreign_number());

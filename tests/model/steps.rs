@@ -32,6 +32,7 @@ use portalock::protocol::{Phase, Stop, hold};
 use crate::book::{Book, DEAD, Effect, GONE, OUT_OF_TIME, REJOIN, Reaction, Stimulus, UNSTARTED};
 use crate::case::Case;
 use crate::foreign::{ACTS, Act};
+use crate::heir::Heir;
 use crate::hold::looked;
 use crate::message::{Kind, Message, state_code};
 use crate::world::{Acquire, World, just};
@@ -48,6 +49,8 @@ pub enum Step {
     Start(u8),
     Release(u8),
     Timeout(u8),
+    /// The request gives up, and this heir takes over its contender.
+    LeaveTo(u8, Heir),
     /// A timer of [`TIMERS`] fires.
     Timer(u8, u8),
     /// The process of this acquire crashes.
@@ -97,6 +100,7 @@ impl Step {
             Self::EndPeriod(who) => (13, who, 3),
             Self::RefuseLook(who) => (13, who, 4),
             Self::VoidLook(who) => (13, who, 5),
+            Self::LeaveTo(who, heir) => (14, who, heir.code()),
         };
         kind | u16::from(who) << 4 | u16::from(timer) << 7
     }
@@ -124,6 +128,7 @@ impl Step {
                 Self::RefuseLook,
                 Self::VoidLook,
             ][usize::from(bits >> 7)](who),
+            14 => Self::LeaveTo(who, Heir::ALL[usize::from(bits >> 7)]),
             _ => Self::Foreign(ACTS[usize::from(who)]),
         }
     }
@@ -234,6 +239,7 @@ impl<'a> Rules<'a> {
         if facts.phase == Phase::InLine && acquire.is_late {
             choices.push((Step::Timeout(who), true));
         }
+        self.heir_acts(world, who, choices);
         if facts.armed[REJOIN] {
             choices.push((Step::Timer(who, REJOIN as u8), true));
         }
@@ -353,7 +359,7 @@ impl<'a> Rules<'a> {
             }
             Step::PingAgain(who) => {
                 world.noise -= 1;
-                self.publish(world, Message::new(Kind::Ping, who));
+                self.publish(world, Message::new(Kind::Ping, who).third(self.id_code(world, who)));
                 Ok(())
             }
             Step::Counter(who, which) => {
@@ -394,6 +400,7 @@ impl<'a> Rules<'a> {
                 self.deliver(world, who, looked(who, look));
                 Ok(())
             }
+            Step::LeaveTo(who, heir) => self.leave_to(world, who, heir),
             Step::Timeout(who) => {
                 world.timeouts -= u8::from(!ordinary);
                 self.put(world, who, Stimulus::Stop(Stop::Timeout))
@@ -423,7 +430,7 @@ impl<'a> Rules<'a> {
         }
     }
 
-    fn put(&mut self, world: &mut World, who: u8, stimulus: Stimulus) -> Result<(), Violation> {
+    pub fn put(&mut self, world: &mut World, who: u8, stimulus: Stimulus) -> Result<(), Violation> {
         let reaction = self.book.react(world.at(who).actor, who, stimulus);
         self.follow(world, who, reaction)
     }
@@ -475,15 +482,19 @@ impl<'a> Rules<'a> {
             }
             Effect::Answer { to, stale, state } => {
                 let answer = Message::new(Kind::Answer, to).stale(stale).count(state);
-                self.answer(world, who, answer);
+                self.answer(world, who, answer.third(self.id_code(world, who)));
             }
             Effect::Granted => return self.granted(world, who),
             Effect::Leave { known, keeps_seat } => {
                 self.is_out(world, who);
                 world.at_mut(who).has_left = true;
                 self.write(world, who, &[Kind::Unsubscribe]);
-                let more = [(known, Kind::PublishLeft), (keeps_seat, Kind::TakeSeat)];
-                more.iter().filter(|it| it.0).for_each(|it| self.write(world, who, &[it.1]));
+                if known {
+                    self.write_with_id(world, who, Kind::PublishLeft);
+                }
+                if keeps_seat {
+                    self.write(world, who, &[Kind::TakeSeat]);
+                }
             }
             Effect::Command(command) => world.at_mut(who).commands.push(command),
             Effect::Reported => return self.reported(world, who),
@@ -504,9 +515,18 @@ impl<'a> Rules<'a> {
         world.at_mut(who).commands.push(Message::new(kind, who).count(n));
     }
 
+    fn write_with_id(&self, world: &mut World, who: u8, kind: Kind) {
+        let command = Message::new(kind, who).third(self.id_code(world, who));
+        world.at_mut(who).commands.push(command);
+    }
+
+    fn id_code(&self, world: &World, who: u8) -> u8 {
+        self.book.facts(world.at(who).actor).id_code
+    }
+
     fn ask(&self, world: &mut World, who: u8, kind: Kind) {
         world.at_mut(who).owed = u8::MAX;
-        world.at_mut(who).commands.push(Message::new(kind, who));
+        self.write_with_id(world, who, kind);
         if kind == Kind::Publish {
             self.write(world, who, &[Kind::CountAsk]);
         }
@@ -544,7 +564,8 @@ impl<'a> Rules<'a> {
             return;
         }
         let waiting = state == state_code(portalock::protocol::State::Waiting);
-        let lower = self.case.plan(to).id < self.case.plan(who).id;
+        let id_of = |who| self.book.id(who, self.id_code(world, who));
+        let lower = id_of(to) < id_of(who);
         let unserved = world.is_active(to)
             && matches!(world.phase(&self.book, to), Phase::Joining | Phase::Waiting);
         let before_it_left = stale && world.at(to).has_left;

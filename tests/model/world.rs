@@ -31,6 +31,8 @@ pub struct Acquire {
     pub found: Set,
     /// The own ticket, or 0.
     pub ticket: u8,
+    /// The number of heirs so far.
+    pub heirs: u8,
     /// Whether the acquire is subscribed to the seats.
     pub seated: bool,
     /// Whether it has left the line because its timeout is near.
@@ -75,6 +77,11 @@ impl Acquire {
     pub fn has_read_all(&self) -> bool {
         self.inbox.is_empty() && self.replies.is_empty()
     }
+
+    /// Tells whether an heir has ended, and the node still has a subscription of its contender.
+    fn has_heir_left_subscription(&self) -> bool {
+        self.heirs > 0 && self.actor == GONE && (self.subscribed || self.seated || self.in_line)
+    }
 }
 
 impl World {
@@ -110,6 +117,7 @@ impl World {
     pub fn is_done(&self, case: &Case) -> bool {
         (case.foreign_member.is_none() || self.foreign.at == At::Done)
             && case.acquires().all(|who| matches!(self.at(who).actor, GONE | DEAD))
+            && !self.acquires.iter().any(Acquire::has_heir_left_subscription)
     }
 
     /// Tells whether the process is alive and its acquire is under way.
@@ -137,7 +145,8 @@ impl World {
                 flags | line | u8::from(acquire.keeps_reply) << 6 | u8::from(acquire.is_late) << 7;
             debug_assert!(acquire.actor < 1 << 24);
             // One write of a whole word costs less than several small ones.
-            let head = [flags, acquire.owed, acquire.promised, acquire.ticket, acquire.found]
+            let counts = acquire.ticket | acquire.heirs << 6;
+            let head = [flags, acquire.owed, acquire.promised, counts, acquire.found]
                 .into_iter()
                 .rfold(0, |word, byte| word << 8 | u64::from(byte));
             bytes.extend_from_slice(&(head << 24 | u64::from(acquire.actor)).to_le_bytes());
@@ -179,7 +188,9 @@ impl World {
             acquire.is_late = flags & 128 != 0;
             acquire.owed = take(bytes);
             acquire.promised = take(bytes);
-            acquire.ticket = take(bytes);
+            let counts = take(bytes);
+            acquire.ticket = counts & 63;
+            acquire.heirs = counts >> 6;
             acquire.found = take(bytes);
             for queue in [&mut acquire.inbox, &mut acquire.replies, &mut acquire.commands] {
                 queue.clear();

@@ -11,7 +11,7 @@ use std::hash::{Hash, Hasher};
 use super::io::{Output, Phase};
 use super::line::step_of;
 use super::stage::Comeback;
-use super::{Contender, HolderId, Mutant, SharedConnectionId, Ticket, Time};
+use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Ticket, Time};
 
 /// Decides whether the present request may use the place in the queue that an earlier request has taken.
 #[derive(Clone, Debug, Default)]
@@ -97,6 +97,9 @@ impl Contender {
         let has_place = self.may_leave_place(arrived) && !self.inheritance.is_barred();
         self.inheritance.heir =
             Some(Heir { id: next.id, ticket: next.ticket(), came_at: arrived.at, has_place });
+        if self.is_resolved() && self.is_mutant(Mutant::HeirChangesId) {
+            self.id = next.id;
+        }
         self.timing = next.timing;
         // Further heirs may follow, so the wait has no known end.
         self.gives_up_at = None;
@@ -114,6 +117,27 @@ impl Contender {
         let gap = arrived.at.saturating_sub(self.inheritance.latest_came_at());
         let age = arrived.at.saturating_sub(self.inheritance.taken_at);
         gap <= step && self.line.may_pass_on(age, step) && !self.roster.has_queue_holder()
+    }
+
+    /// Hashes what decides about heirs, for the explorer. The explorer chooses the arrival of each heir so that no stored time
+    /// matters. Only a contender on a shared connection has heirs.
+    pub(super) fn hash_inheritance<H: Hasher>(&self, hasher: &mut H) {
+        if self.shared_id.is_none() || matches!(self.phase(), Phase::Leaving | Phase::Gone) {
+            return;
+        }
+        (&self.inheritance, self.roster.has_queue_holder()).hash(hasher);
+        self.line.hash_for_heirs(hasher);
+        // Only a writer's first join can lead into the line. Without an heir, the other fields show which join this is.
+        let is_anew = match self.phase() {
+            Phase::BackingOff => self.inheritance.is_first_join(self.number + 1),
+            Phase::Joining => self.number > 0 && self.inheritance.is_first_join(self.number),
+            _ => false,
+        };
+        is_anew.hash(hasher);
+        // A reader cannot pass on its grant until the other readers that hold have left.
+        if self.is_held() && self.wants == Mode::Shared {
+            self.roster.hash(hasher);
+        }
     }
 
     /// Records another waiter on the lock channel, which an heir may not be allowed to pass.
