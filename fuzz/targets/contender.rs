@@ -35,6 +35,9 @@ fn run(u: &mut Unstructured) -> Result<()> {
     while !u.is_empty() {
         let input = input(u, &watch)?;
         watch.move_clock(u)?;
+        if matches!(input, Input::Stop(_)) && watch.offer_to_heir(u)? {
+            continue;
+        }
         watch.handle(input);
     }
     watch.come_to_rest();
@@ -277,6 +280,8 @@ struct Watch {
     counting: bool,
     gone_off: bool,
     in_line: bool,
+    /// Whether an heir has taken over. It may join as a newcomer, and so go into the line again.
+    has_heir: bool,
     /// Whether the latest join is a visit from the line, to which the contender has not returned yet.
     visiting: bool,
     /// The number of the latest ping.
@@ -299,6 +304,7 @@ impl Watch {
             counting: false,
             gone_off: false,
             in_line: false,
+            has_heir: false,
             visiting: false,
             asked: None,
             holders: BTreeMap::new(),
@@ -315,6 +321,32 @@ impl Watch {
             some => self.now = self.now.saturating_add(Time::from_millis(some.into())),
         }
         Ok(())
+    }
+
+    /// Lets the next request on a shared connection take over the contender, if it may. Returns whether it has.
+    fn offer_to_heir(&mut self, u: &mut Unstructured) -> Result<bool> {
+        let Some(shared_id) = self.contender.shared_id() else { return Ok(false) };
+        let timing = Timing { non_blocking: false, ..timing(u)? };
+        let mut heir = Contender::new(id(u)?, self.contender.wants(), timing);
+        heir.move_to_shared_connection(shared_id);
+        let at = if u.arbitrary()? { self.now } else { Time::ZERO };
+        let arrived = Arrived { at, round_trip: span(u)? };
+        if !self.contender.may_leave_to(&heir, arrived) {
+            return Ok(false);
+        }
+        if is_traced() {
+            eprintln!(
+                "{:?} {:?} <- heir {:?} {arrived:?}",
+                self.now,
+                self.contender.phase(),
+                heir.id()
+            );
+        }
+        self.contender.leave_to(&heir, arrived);
+        self.has_heir = true;
+        assert_eq!(self.drain(0), 0, "other members must not notice an heir");
+        self.check_timers();
+        Ok(true)
     }
 
     fn handle(&mut self, input: Input) {
@@ -455,7 +487,10 @@ impl Watch {
             }
             Output::EnterLine => {
                 let returns = std::mem::take(&mut self.visiting);
-                assert!(!self.gone_off || returns, "only a visitor may go into the line again");
+                assert!(
+                    !self.gone_off || returns || self.has_heir,
+                    "only a visitor or an heir may go into the line again"
+                );
                 assert!(!self.leaving && self.contender.ticket().is_some());
                 (self.gone_off, self.in_line) = (true, true);
             }
