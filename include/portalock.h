@@ -877,6 +877,16 @@ void pl_lock_count_outcome(struct pl_lock *lock,
                            int64_t waited_us);
 
 /**
+ * Says that the program has a deadline of its own for the next acquire. If that acquire fails after the deadline with an
+ * error that a retry can help, it counts as `PL_STAT_TIMEOUTS`. This only changes the statistics, and does not limit the wait.
+ *
+ * @param lock     the lock
+ * @param left_us  the time until the deadline, in microseconds; 0 or less if it has passed
+ */
+void pl_lock_count_deadline(struct pl_lock *lock,
+                            int64_t left_us);
+
+/**
  * Like `pl_lock_cancel`, for a program whose own deadline has passed. The acquire returns `PL_CANCELLED`, but counts
  * as `PL_STAT_TIMEOUTS`.
  */

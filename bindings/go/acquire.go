@@ -28,7 +28,7 @@ func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (h
 	c.warnIfNested(ctx, mode)
 	for deadline := deadlineOf(ctx); ; deadline = noDeadline {
 		if err = c.enter(ctx, mode, begun); err == nil {
-			held, err = c.run(ctx, mode, c.waitLimit(deadline, begun), why)
+			held, err = c.run(ctx, mode, deadline, c.waitLimit(deadline, begun), why)
 		}
 		if err == nil {
 			return held, nil
@@ -44,7 +44,7 @@ func (c *mutexCore) try(ctx context.Context, mode C.pl_mode, why purpose) (*hold
 	if entered, err := c.tryEnter(ctx, mode); !entered {
 		return nil, err
 	}
-	held, err := c.run(ctx, mode, 0, why)
+	held, err := c.run(ctx, mode, noDeadline, 0, why)
 	if errors.Is(err, ErrLocked) {
 		return nil, nil
 	}
@@ -52,12 +52,15 @@ func (c *mutexCore) try(ctx context.Context, mode C.pl_mode, why purpose) (*hold
 }
 
 // run makes one attempt after the gate. It returns when the attempt or ctx ends.
-func (c *mutexCore) run(ctx context.Context, mode C.pl_mode, limit C.int64_t, why purpose) (*holding, error) {
+func (c *mutexCore) run(
+	ctx context.Context, mode C.pl_mode, deadline time.Time, limit C.int64_t, why purpose,
+) (*holding, error) {
 	if !c.client.threads.brief.enterUnless(ctx.Done()) {
 		c.leave()
 		c.tally.endsAtOnce(outcomeOf(ctx))
 		return nil, contextError(ctx, c.name, nil)
 	}
+	c.tally.expects(deadline)
 	held, a, err := c.begin(mode, limit, why)
 	c.client.threads.brief.leave()
 	if a == nil {

@@ -50,6 +50,18 @@ func TestAContextThatEndsLateStillNamesTheTrouble(t *testing.T) {
 	expectError(t, err, ErrUnreachable)
 }
 
+func TestADeadlineInAnOutageCountsAsATimeout(t *testing.T) {
+	s := start(t)
+	client := s.client(t)
+	s.stop()
+	ctx := lateContext{within(t, time.Second), time.Now().Add(200 * time.Millisecond)}
+	expectError(t, named(t, client, "absent").Lock(ctx), context.DeadlineExceeded)
+	awaitTimeout(t, client)
+	if stats, err := client.Stats(); err != nil || stats.Failed != 0 {
+		t.Error(stats, err)
+	}
+}
+
 func TestTheDeadlineOfADetachedContextLimitsNoAcquire(t *testing.T) {
 	s := start(t)
 	holder, waiter := named(t, s.client(t), "busy", enduring...), named(t, s.client(t), "busy")

@@ -33,6 +33,14 @@ func (t tally) endsAtOnce(status Status) {
 	C.pl_lock_count_outcome(t.handle, C.pl_status(status), 0)
 }
 
+// expects makes the next acquire count as a timeout if it fails at the deadline of its context. The library's timer can
+// be earlier than that of the context.
+func (t tally) expects(deadline time.Time) {
+	if !deadline.IsZero() {
+		C.pl_lock_count_deadline(t.handle, C.int64_t(time.Until(deadline).Microseconds()))
+	}
+}
+
 // outcomeOf returns what the end of a context counts as.
 func outcomeOf(ctx context.Context) Status {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {

@@ -2,7 +2,7 @@
 //! those threads wait. With these functions a binding adds them to the statistics, and finds out which error to give a
 //! thread whose turn never came.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::boundary::guard;
 use super::error::pl_error;
@@ -66,6 +66,17 @@ pub extern "C" fn pl_lock_count_outcome(lock: *mut pl_lock, status: pl_status, w
         _ => Status::Internal,
     };
     with_own(lock, |lock| lock.tally().caller_ends(status, wait_of(waited_us)));
+}
+
+/// Says that the program has a deadline of its own for the next acquire. If that acquire fails after the deadline with an
+/// error that a retry can help, it counts as `PL_STAT_TIMEOUTS`. This only changes the statistics, and does not limit the wait.
+///
+/// @param lock     the lock
+/// @param left_us  the time until the deadline, in microseconds; 0 or less if it has passed
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_count_deadline(lock: *mut pl_lock, left_us: i64) {
+    let deadline = Instant::now() + wait_of(left_us).unwrap_or_default();
+    with_own(lock, |lock| lock.tally().note_deadline(deadline));
 }
 
 /// Like `pl_lock_cancel`, for a program whose own deadline has passed. The acquire returns `PL_CANCELLED`, but counts

@@ -136,6 +136,7 @@ static void try_acquire_shared(uint64_t *dice)
 
 static void cancel(uint64_t *dice)
 {
+    pl_lock_count_deadline(any_lock(dice), below(dice, 1000));
     (below(dice, 2) ? pl_lock_cancel : pl_lock_cancel_overdue)(any_lock(dice));
 }
 

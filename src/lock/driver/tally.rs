@@ -26,6 +26,8 @@ struct State {
     is_closed: bool,
     /// How long the thread that makes the next acquire has waited, inside its binding, for its turn at this lock object.
     turn: Option<Duration>,
+    /// The program's own deadline for the next acquire.
+    deadline: Option<Instant>,
     acquire: Option<Acquire>,
     unanswered: Option<Unanswered>,
     is_held: bool,
@@ -39,6 +41,7 @@ struct Acquire {
     turn: Duration,
     has_waited: bool,
     is_hand_over: bool,
+    deadline: Option<Instant>,
     is_overdue: bool,
     is_stalled: bool,
 }
@@ -58,6 +61,7 @@ impl Tally {
             turn: turn.unwrap_or_default(),
             has_waited: turn.is_some(),
             is_hand_over: turn.is_some(),
+            deadline: state.deadline.take(),
             is_overdue: false,
             is_stalled: false,
         });
@@ -77,6 +81,11 @@ impl Tally {
         if let Some(acquire) = &mut lock(&self.state).acquire {
             acquire.is_overdue = true;
         }
+    }
+
+    /// Makes a passing failure of the next acquire count as a timeout, if it comes after the program's own deadline.
+    pub(crate) fn note_deadline(&self, deadline: Instant) {
+        lock(&self.state).deadline = Some(deadline);
     }
 
     /// Notes that a single lock of the object has to wait for the server.
@@ -121,7 +130,9 @@ impl Tally {
                 unanswered.error = outcome.clone().err();
             }
         }
-        let is_timeout = acquire.is_overdue && status == Status::Cancelled;
+        let is_late = acquire.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        let is_timeout = acquire.is_overdue && status == Status::Cancelled
+            || is_late && outcome.as_ref().is_err_and(Error::is_retryable);
         let waited = acquire.has_waited.then(|| acquire.turn + acquire.begun.elapsed());
         self.count(if is_timeout { Status::Timeout } else { status }, waited, acquire.is_hand_over);
         if status == Status::Ok {
