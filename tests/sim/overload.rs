@@ -221,3 +221,17 @@ fn nobody_leaves_a_line_that_can_be_served_in_time() {
         assert_eq!((hurried.violation, hurried.stats.timeouts), (None, 0), "seed {seed}");
     }
 }
+
+/// The last waiter finds a hopeless line, but all others give up. The holder releases shortly before that waiter's timeout.
+#[test]
+fn nobody_leaves_a_line_that_has_emptied() {
+    for seed in 1..=share_of(8) {
+        let waiting =
+            |starts, limit| Role { waits: [Wait::For(span(limit)); 2], ..member(1, 0, starts, MS) };
+        let mut actors = vec![member(0, 0, 0, 2_900 * MS), waiting(SECOND, 2 * SECOND)];
+        actors.extend((0..250).map(|n| waiting(300 * MS + 2 * n * MS, 1_900 * MS)));
+        let mut world = FAR.world(seed, actors, 2 * SECOND);
+        world.run_until(4 * SECOND, has_patient_waiter_got_it);
+        assert!(has_patient_waiter_got_it(&world), "seed {seed}");
+    }
+}

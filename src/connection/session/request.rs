@@ -142,6 +142,13 @@ impl Request {
         self.attempt
     }
 
+    /// Whether `next` can take over this request's membership. A fencing token that is on its way passes on too, so `next` must
+    /// want the same kind. With a reservation it would need a token from after its own claim.
+    pub(super) fn can_pass_to(&self, next: &Self) -> bool {
+        let suits_token = self.tokens == next.tokens && self.entry().is_none();
+        self.hold.can_pass_to(&next.hold) && (suits_token || !self.hold.awaits_token())
+    }
+
     pub(super) fn entry(&self) -> Option<&Entry> {
         self.reserved.as_ref().map(|reserved| &reserved.entry)
     }

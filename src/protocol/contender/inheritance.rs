@@ -80,21 +80,20 @@ impl Contender {
     /// this contender has to leave, and `next` has to join by itself. A grant passes on only if the program has not got it, which
     /// the caller has to check.
     pub fn may_leave_to(&self, next: &Self, arrived: Arrived) -> bool {
-        let is_try = self.timing.non_blocking || next.timing.non_blocking;
-        if is_try || self.wants != next.wants || self.is_mutant(Mutant::NeverInherit) {
+        if self.wants != next.wants || self.is_mutant(Mutant::NeverInherit) {
             return false;
         }
         match self.phase() {
             Phase::Leaving | Phase::Gone => false,
-            Phase::Held => self.may_leave_place(arrived) && !self.inheritance.bars(next.id),
+            Phase::Held => self.may_leave_place(next, arrived) && !self.inheritance.bars(next.id),
             Phase::Waiting if !self.is_resolved() => true,
-            _ => self.may_leave_place(arrived),
+            _ => self.may_leave_place(next, arrived),
         }
     }
 
     /// Goes on waiting for `next`, with its timing. Call this only if [`may_leave_to`](Self::may_leave_to) allows it.
     pub fn leave_to(&mut self, next: &Self, arrived: Arrived) {
-        let has_place = self.may_leave_place(arrived) && !self.inheritance.is_barred();
+        let has_place = self.may_leave_place(next, arrived) && !self.inheritance.is_barred();
         self.inheritance.heir =
             Some(Heir { id: next.id, ticket: next.ticket(), came_at: arrived.at, has_place });
         if self.is_resolved() && self.is_mutant(Mutant::HeirChangesId) {
@@ -108,8 +107,11 @@ impl Contender {
     }
 
     /// The place passes on while the requests come in quick succession, and no holder is known. Behind a holder, each request has
-    /// time to join by itself.
-    fn may_leave_place(&self, arrived: Arrived) -> bool {
+    /// time to join by itself. A try has no place to keep.
+    fn may_leave_place(&self, next: &Self, arrived: Arrived) -> bool {
+        if self.timing.non_blocking || next.timing.non_blocking {
+            return false;
+        }
         if self.is_mutant(Mutant::InheritAnyPlace) {
             return true;
         }

@@ -71,6 +71,17 @@ fn an_heir_has_its_own_limit_and_the_request_that_gave_up_leaves_nothing() {
 }
 
 #[test]
+fn an_heir_gets_no_token_of_another_kind() {
+    let server = Server::start();
+    let proxy = Proxy::before(server.port());
+    let (mut first, mut own) = (options("first", false), options("heir", false));
+    first.fencing(true);
+    own.fencing_clock(true);
+    let token = heir_of(&server, &proxy, [first, own]).fencing_token();
+    assert!(token > Some(1_000_000_000_000), "{token:?}");
+}
+
+#[test]
 fn an_heir_says_that_the_server_is_silent() {
     let server = Server::start();
     let proxy = Proxy::before(server.port());
