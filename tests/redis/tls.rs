@@ -3,13 +3,18 @@
 mod files;
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Instant;
 
 use portalock::{Client, ClientOptions, Status};
-use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, IsCa,
+    date_time_ymd,
+};
 
 use crate::support::fake::Fake;
+use crate::support::process::succeed;
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::tls::{Authority, Secure};
@@ -48,6 +53,22 @@ fn refusal(client: &Client) -> String {
         assert!(!error.is_retryable());
     }
     acquire.to_string()
+}
+
+/// Makes a self-signed certificate of X.509 version 1, which rcgen cannot. Returns its file and that of its key. They replace those
+/// of the previous call.
+fn of_version_1(authority: &Authority, curve: &str) -> (PathBuf, PathBuf) {
+    // Since OpenSSL 3.2, version 1 needs an option. Before that, it is the version without extensions.
+    let request = format!(
+        "openssl req -x509 -config /dev/null -subj /CN=own -nodes -keyout own.key -out own.pem \
+         -newkey ec -pkeyopt ec_paramgen_curve:{curve}"
+    );
+    let script = format!("{request} -x509v1 || {request}; openssl x509 -in own.pem -text");
+    let mut shell = Command::new("sh");
+    let text =
+        succeed("openssl", shell.args(["-c", &script]).current_dir(authority.file("")), LONG);
+    assert!(text.contains("Version: 1 "), "{text}");
+    (authority.file("own.pem"), authority.file("own.key"))
 }
 
 #[test]
@@ -160,6 +181,35 @@ fn wrong_and_expired_certificates_are_refused() {
     });
     let text = refusal(&client);
     assert!(text.contains("has expired"), "{text}");
+}
+
+/// Redis's `utils/gen-test-certs.sh` makes a certificate of version 1.
+#[test]
+fn version_1_and_unknown_critical_extensions_are_accepted_only_without_verification() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let old = of_version_1(&authority, "P-256");
+    let extended = authority.certify("127.0.0.1", |params| {
+        let mut extension = CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
+        extension.set_criticality(true);
+        params.custom_extensions.push(extension);
+    });
+    for (files, ca, said) in
+        [(&old, &old.0, "X.509 version 1"), (&extended, &authority.ca(), "cannot be accepted")]
+    {
+        let secure = Secure::showing(&authority, files, "no");
+        for protocol in ["TLSv1.2", "TLSv1.3"] {
+            secure.server.run::<()>(&["CONFIG", "SET", "tls-protocols", protocol]);
+            let insecure = secure.client(|options| {
+                options.tls_insecure_no_verification(true);
+            });
+            insecure.ping(LONG).unwrap();
+            let text = refusal(&secure.client(|options| {
+                options.tls_ca_file(ca);
+            }));
+            assert!(text.contains(said), "{text}");
+        }
+    }
 }
 
 #[test]

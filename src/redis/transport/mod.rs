@@ -25,6 +25,8 @@ mod tls;
 mod tls_fault;
 #[cfg(feature = "tls")]
 mod tls_files;
+#[cfg(feature = "tls")]
+mod unverified;
 mod validity;
 
 use std::io;

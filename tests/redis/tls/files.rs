@@ -2,11 +2,10 @@
 
 use std::fs::{copy, read_to_string, write};
 use std::path::Path;
-use std::process::Command;
 
 use portalock::{Client, ClientOptions, Result, Status};
 
-use crate::support::process::succeed;
+use super::of_version_1;
 use crate::support::tls::{Authority, Secure};
 use crate::{LONG, failure, status};
 
@@ -46,24 +45,11 @@ fn a_certificate_of_version_1_works_and_p521_is_named() {
     needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "yes");
-    let (certificate, key) = (authority.file("own.pem"), authority.file("own.key"));
-    let with_curve = |curve| {
-        // Since OpenSSL 3.2, version 1 needs an option. Before that, it is the version without extensions.
-        let request = format!(
-            "openssl req -x509 -config /dev/null -subj /CN=own -nodes -keyout own.key -out own.pem \
-             -newkey ec -pkeyopt ec_paramgen_curve:{curve}"
-        );
-        let script = format!("{request} -x509v1 || {request}; openssl x509 -in own.pem -text");
-        let text = succeed(
-            "openssl",
-            Command::new("sh").args(["-c", &script]).current_dir(authority.file("")),
-            LONG,
-        );
-        assert!(text.contains("Version: 1 "), "{text}");
-        client(&secure, &authority.ca(), &certificate, &key)
-    };
-    assert!(failure(with_curve("P-521")).message().contains("P-521 is not supported"));
-    let client = with_curve("P-256").unwrap();
+    let (certificate, key) = of_version_1(&authority, "P-521");
+    let error = failure(client(&secure, &authority.ca(), &certificate, &key));
+    assert!(error.message().contains("P-521 is not supported"));
+    let (certificate, key) = of_version_1(&authority, "P-256");
+    let client = client(&secure, &authority.ca(), &certificate, &key).unwrap();
     secure.server.run::<()>(&["CONFIG", "SET", "tls-ca-cert-file", certificate.to_str().unwrap()]);
     client.ping(LONG).unwrap();
 }
