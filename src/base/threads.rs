@@ -1,7 +1,8 @@
 //! The threads of the library.
 
 use std::ffi::c_int;
-use std::{io, thread};
+use std::io;
+use std::thread::{self, JoinHandle};
 
 use super::error::{Error, Status};
 
@@ -12,6 +13,14 @@ const SYNCHRONOUS: [c_int; 6] =
 
 /// Starts a thread of the library. It takes only the synchronous signals, because all others belong to the application.
 pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    spawn_joinable(name, work).map(drop)
+}
+
+/// Like [`spawn`], for a caller that has to wait for the thread's end.
+pub(crate) fn spawn_joinable(
+    name: &str,
+    work: impl FnOnce() + Send + 'static,
+) -> io::Result<JoinHandle<()>> {
     let work = move || {
         unblock_synchronous_signals();
         work();
@@ -24,7 +33,7 @@ pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Res
         libc::pthread_sigmask(libc::SIG_SETMASK, &all, &mut old);
         let started = thread::Builder::new().name(name.to_owned()).spawn(work);
         libc::pthread_sigmask(libc::SIG_SETMASK, &old, std::ptr::null_mut());
-        started.map(drop)
+        started
     }
 }
 

@@ -1,9 +1,10 @@
-/* Stands in for a resolver that is silent, loses a question, or forgets a name. */
+/* Stands in for a resolver that is slow or silent, loses a question, or forgets a name. */
 #include "stress.h"
 #include <dlfcn.h>
 #include <netdb.h>
+#include <sys/wait.h>
 
-static atomic_bool is_silent, loses_next, is_gone;
+static atomic_bool is_slow, is_silent, loses_next, is_gone;
 static atomic_int running, answered;
 
 /* The library calls this function instead of that of the C library. */
@@ -17,6 +18,8 @@ int getaddrinfo(const char *host, const char *service, const struct addrinfo *hi
     CHECK(++running <= 10);
     if (atomic_exchange(&loses_next, false))
         check_sleep(10L * LONG_MS);
+    if (is_slow)
+        check_sleep(30);
     while (is_silent)
         check_sleep(5);
     running--;
@@ -117,6 +120,26 @@ static void outage(const char *url)
     ANSWERS(PL_OK, pl_lock_acquire(check_lock(client, "second"), LONG_MS, &error));
 }
 
+/* Forks as soon as a look-up runs. A silent name server answers only after the fork has returned. */
+static void fork_during_lookup(const char *url, atomic_bool *fault)
+{
+    static atomic_int grants;
+    long long begun = check_ms();
+    int status;
+    *fault = true;
+    start_acquire(check_lock(check_client(url), "job"), &grants);
+    AWAIT(running > 0 || grants > 0);
+    pid_t child = fork();
+    CHECK(child >= 0);
+    /* A fork stops waiting when the look-up has run for 100 ms. On a busy machine, that can happen to any look-up. */
+    if (child == 0)
+        _exit(running == 0 || check_ms() - begun >= 100 ? 0 : 1);
+    CHECK(check_ms() - begun < check_at_most(500));
+    *fault = false;
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+    AWAIT(grants == 1);
+}
+
 int main(int argc, char **argv)
 {
     CHECK(argc == 4);
@@ -127,6 +150,10 @@ int main(int argc, char **argv)
         lost_question(argv[2]);
     else if (strcmp(argv[1], "questions") == 0)
         questions(argv[2]);
+    else if (strcmp(argv[1], "slow fork") == 0)
+        fork_during_lookup(argv[2], &is_slow);
+    else if (strcmp(argv[1], "silent fork") == 0)
+        fork_during_lookup(argv[2], &is_silent);
     else if (strcmp(argv[1], "outage") == 0)
         outage(argv[2]);
     else

@@ -34,6 +34,12 @@ fn a_name_that_is_gone_does_not_lead_to_its_old_address() {
 }
 
 #[test]
+fn a_fork_waits_for_a_lookup_but_not_for_a_silent_name_server() {
+    run("tests/c/lookups.c", "slow fork");
+    run("tests/c/lookups.c", "silent fork");
+}
+
+#[test]
 fn a_process_that_was_frozen_past_the_idle_timeout_connects_anew() {
     run("tests/c/thawed.c", "own");
     run("tests/c/thawed.c", "shared");

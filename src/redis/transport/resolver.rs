@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Condvar, Mutex, Weak};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
-use crate::base::fork::PerProcess;
+use crate::base::fork::{PerProcess, RunningLookup};
 use crate::base::mutex::lock;
-use crate::base::threads::{spawn, spawn_finder};
+use crate::base::threads::{spawn_finder, spawn_joinable};
 
 /// A look-up without an answer is repeated after this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
@@ -79,6 +80,20 @@ impl Lookups {
     }
 }
 
+/// The thread of a name's latest look-up. Forks wait for the end of the thread, and not only for its answer, because glibc locks a
+/// mutex of the resolver once more when the thread exits. Earlier look-ups are too slow for a fork to wait for them.
+struct LookupThread {
+    thread: JoinHandle<()>,
+    running: RunningLookup,
+}
+
+impl LookupThread {
+    fn join(self) {
+        let _ = self.thread.join();
+        drop(self.running);
+    }
+}
+
 /// Looks up a host name, and passes its addresses to `then`, which must not block. The addresses have the port 0.
 pub(super) fn resolve(name: &str, then: impl FnOnce(Result<Found<SocketAddr>>) + Send + 'static) {
     let host = match Host::named(name) {
@@ -101,6 +116,7 @@ pub(super) fn resolve(name: &str, then: impl FnOnce(Result<Found<SocketAddr>>) +
 impl Host {
     /// Starts look-ups and passes their answers on, until no caller is left.
     fn serve(self: &Arc<Self>) {
+        let mut latest: Option<LookupThread> = None;
         loop {
             let mut lookups = lock(&self.lookups);
             let time_left = lookups.time_left();
@@ -111,6 +127,11 @@ impl Host {
                 for (_, caller) in answered {
                     caller(answer.clone());
                 }
+            } else if lookups.slow_at.is_none()
+                && let Some(ended) = latest.take()
+            {
+                drop(lookups);
+                ended.join();
             } else if lookups.callers.is_empty() {
                 lookups.is_served = false;
                 return;
@@ -120,13 +141,22 @@ impl Host {
                 lookups.begun += 1;
                 lookups.running += 1;
                 lookups.slow_at = Some(Instant::now() + REPEAT_AFTER);
-                let (host, number) = (self.clone(), lookups.begun);
+                let number = lookups.begun;
                 drop(lookups);
-                if spawn("portalock-dns", move || host.look_up(number)).is_err() {
-                    self.look_up(number);
-                }
+                latest = self.start_lookup(number);
             }
         }
+    }
+
+    /// Starts a look-up on a new thread. If no thread can start, this call does the whole look-up, and returns `None`.
+    fn start_lookup(self: &Arc<Self>, number: u64) -> Option<LookupThread> {
+        let running = RunningLookup::begin();
+        let host = self.clone();
+        let Ok(thread) = spawn_joinable("portalock-dns", move || host.look_up(number)) else {
+            self.look_up(number);
+            return None;
+        };
+        Some(LookupThread { thread, running })
     }
 
     fn named(name: &str) -> Result<Arc<Self>> {
