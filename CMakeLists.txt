@@ -87,7 +87,14 @@ set(cargo_settings)
 if(CMAKE_BUILD_TYPE STREQUAL "Debug")
   set(profile debug)
 elseif(NOT CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo")
-  set(cargo_settings CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_STRIP=symbols)
+  set(cargo_settings CARGO_PROFILE_RELEASE_DEBUG=false)
+endif()
+# macOS 27 refuses some libraries that Rust before 1.98 has stripped. That includes those of macros, which the compiler loads.
+# Without the word "none", cargo strips whatever has no debug information.
+if(APPLE OR CMAKE_HOST_APPLE OR PORTALOCK_RUST_TARGET MATCHES "-apple-")
+  list(APPEND cargo_settings CARGO_PROFILE_DEV_STRIP=none CARGO_PROFILE_RELEASE_STRIP=none)
+elseif(NOT CMAKE_BUILD_TYPE MATCHES "^(Debug|RelWithDebInfo)$")
+  list(APPEND cargo_settings CARGO_PROFILE_RELEASE_STRIP=symbols)
 endif()
 
 set(cargo_args build --locked --lib --manifest-path "${CMAKE_CURRENT_SOURCE_DIR}/Cargo.toml")

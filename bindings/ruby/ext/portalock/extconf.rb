@@ -59,9 +59,12 @@ do_without_cargo("cargo is too old: #{found}.") if Gem::Version.new(found) < Gem
 
 debug = ENV["PORTALOCK_BUILD_TYPE"] == "Debug"
 target = ENV.fetch("CARGO_TARGET_DIR", "target")
+# macOS 27 refuses some libraries that Rust before 1.98 has stripped. Without the word "none", cargo strips whatever
+# has no debug information.
+unstripped = ['profile.dev.strip="none"', 'profile.release.strip="none"']
 settings = [
   "profile.release.debug=false",
-  "profile.release.strip=true",
+  *(RUBY_PLATFORM.include?("darwin") ? unstripped : ["profile.release.strip=true"]),
   # For musl, the Rust of rustup links statically by default, and then makes no shared library.
   %(target.'cfg(target_env="musl")'.rustflags=["-Ctarget-feature=-crt-static"])
 ]
