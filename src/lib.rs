@@ -43,6 +43,8 @@ pub use api::*;
 // For the command's own retries.
 #[doc(hidden)]
 pub use base::backoff::Backoff;
+#[doc(hidden)]
+pub use doctor::TimeLimit;
 pub use doctor::{Finding, Severity};
 pub use observe::{
     Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Member, Outlook, Pause, Period,

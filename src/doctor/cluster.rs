@@ -1,10 +1,10 @@
 //! Checks a cluster: each node, the slots, and the differences between the nodes.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use super::finding::{Finding, Severity};
 use super::seen::ServerInfo;
+use super::time_limit::TimeLimit;
 use super::{ask, certificate, judge, rights};
 use crate::base::cancellation::UNCANCELLABLE;
 use crate::base::error::{Error, Result, Status};
@@ -20,13 +20,13 @@ struct Examined {
     facts: Vec<(String, String)>,
 }
 
-/// Checks every node, one after the other. Each gets an equal part of the time that is left.
+/// Checks every node, one after the other. Each gets a part of the time that is left.
 pub(crate) fn examine(
     target: &Target,
     user: &str,
     names: &Names,
     named: bool,
-    until: Instant,
+    limit: &TimeLimit,
 ) -> Result<Vec<Finding>> {
     let layout = target.cluster_layout(&UNCANCELLABLE)?;
     let mut examined = Vec::new();
@@ -35,16 +35,16 @@ pub(crate) fn examine(
     findings.extend(hidden_nodes(&layout));
     let count = layout.members.len();
     for (at, member) in layout.members.iter().enumerate() {
-        let left = until.saturating_duration_since(Instant::now());
-        let patience = left / u32::try_from(count - at).unwrap_or(1);
-        let talk = |mut connection: BlockingConnection| {
-            let mut node = look_at(&mut connection, user, names, named)?;
-            let difference = layout.compare_view(&mut connection)?;
+        let patience = limit.share(u32::try_from(count - at).unwrap_or(1));
+        let ask = |connection: &mut BlockingConnection| {
+            let mut node = look_at(connection, user, names, named)?;
+            let difference = layout.compare_view(connection)?;
             node.findings.extend(
                 difference.map(|difference| different_view(member.role, difference, &layout)),
             );
             Ok(node)
         };
+        let talk = |mut connection: BlockingConnection| limit.talk(&mut connection, ask);
         match BlockingConnection::connect_and_run(&member.server, patience, talk) {
             Ok(node) => {
                 findings.extend((member.role == Role::Spare).then(|| spare(&node.place)));

@@ -1,15 +1,15 @@
 //! `Client::examine`: asks a server, judges the answers, and sorts the findings.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::finding::{Finding, Severity};
+use super::time_limit::TimeLimit;
 use super::{
     ask, certificate, cluster, failover, fixed_server, judge, lock, reservations, rights, sentinels,
 };
 use crate::api::Client;
 use crate::base::error::{Cause, Error, Result, Status};
-use crate::base::options::MAX_SPAN;
 use crate::base::random::unique_id;
 use crate::observe::Member;
 use crate::protocol::Names;
@@ -26,11 +26,16 @@ impl Client {
     /// # Errors
     /// The server cannot be reached, or refuses the login.
     pub fn examine(&self, name: Option<&str>, timeout: Duration) -> Result<Vec<Finding>> {
+        self.examine_within(name, &TimeLimit::in_all(timeout))
+    }
+
+    /// For the command: [`examine`](Self::examine) with another kind of limit.
+    #[doc(hidden)]
+    pub fn examine_within(&self, name: Option<&str>, limit: &TimeLimit) -> Result<Vec<Finding>> {
         let unnamed = || format!("portalock-doctor-{:032x}", unique_id());
         let names = self.names_of(&name.map_or_else(unnamed, str::to_owned))?;
         self.check_process()?;
         let user = &self.target().user();
-        let until = Instant::now() + timeout.min(MAX_SPAN);
         let examine = |connection: &mut BlockingConnection| {
             let sentinels = failover::hidden_sentinels(connection, self.target())?;
             let objection = fixed_server::objection(connection, self.target(), sentinels)?;
@@ -40,18 +45,17 @@ impl Client {
             Ok(findings)
         };
         let mut findings = match self.target().cluster() {
-            Some(_) => cluster::examine(self.target(), user, &names, name.is_some(), until)?,
-            None => self
-                .converse(None, timeout, examine)
+            Some(_) => cluster::examine(self.target(), user, &names, name.is_some(), limit)?,
+            None => limit
+                .converse(self, None, examine)
                 .or_else(|error| Ok(vec![of_failure(&error).ok_or(error)?]))?,
         };
         let own = self.target().own_validity();
         findings.extend(own.map(certificate::judge_own));
         let (of_lock, members) =
-            name.map(|name| lock::examine(self, name, until)).unwrap_or_default();
+            name.map(|name| lock::examine(self, name, limit)).unwrap_or_default();
         findings.extend(of_lock);
-        let patience =
-            (until.saturating_duration_since(Instant::now()) / 2).min(Duration::from_secs(1));
+        let patience = (limit.left() / 2).min(Duration::from_secs(1));
         if names.slot().is_some() {
             let key_checks = |connection: &mut BlockingConnection| {
                 reservations::of_key_checks(connection, &names, name.is_some())
@@ -59,7 +63,7 @@ impl Client {
             findings.extend(self.converse(names.slot(), patience, key_checks).ok().flatten());
         }
         findings.extend(of_databases(self.target().database(), &members));
-        let reports = self.target().sentinels().map(|sentinels| sentinels.examine(until));
+        let reports = self.target().sentinels().map(|sentinels| sentinels.examine(limit.until()));
         findings.extend(reports.iter().flat_map(|reports| sentinels::judge(reports)));
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
         Ok(findings)

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::finding::Finding;
+use super::time_limit::TimeLimit;
 use crate::api::Client;
 use crate::observe::{Member, Outlook, Silence, View};
 
@@ -15,13 +16,20 @@ const AFTER_SILENCE: Duration = Duration::from_secs(1);
 pub(super) fn examine(
     client: &Client,
     name: &str,
-    until: Instant,
+    limit: &TimeLimit,
 ) -> (Option<Finding>, Vec<Member>) {
-    let half = || until.saturating_duration_since(Instant::now()) / 2;
-    let silence = client.silence(name, None, half()).unwrap_or_default();
+    let half = || limit.left() / 2;
+    let silence = client.silence(name, None, half());
+    if silence.is_ok() {
+        limit.note_answer(Instant::now());
+    }
+    let silence = silence.unwrap_or_default();
     let patience =
         if silence.remarks().next().is_some() { half().min(AFTER_SILENCE) } else { half() };
     let view = client.view(name, None, patience).ok();
+    if view.is_some() {
+        limit.note_answer(Instant::now());
+    }
     (judge(&silence, view.as_ref()), view.map(|view| view.known.members).unwrap_or_default())
 }
 

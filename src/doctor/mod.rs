@@ -20,6 +20,8 @@ mod scripts;
 mod seen;
 mod sentinels;
 mod settings;
+mod time_limit;
 mod trial;
 
 pub use finding::{Finding, Severity};
+pub use time_limit::TimeLimit;

@@ -1,17 +1,18 @@
 //! What the options `reconnect` and `fencing_clock` need from the master of a lock. `docs/reconnect.md` has the rules.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::ask::{config, info_fields, memory, questions};
 use super::eviction::{FIX, Policy};
 use super::finding::Finding;
 use super::rights::Permission;
 use super::seen::{Reading, number};
+use super::time_limit::TimeLimit;
 use super::{failover, fixed_server, pause, scripts};
 use crate::api::Client;
 use crate::base::cancellation::UNCANCELLABLE;
 use crate::base::error::Result;
-use crate::base::options::{LockOptions, MAX_SPAN};
+use crate::base::options::LockOptions;
 use crate::protocol::{Mode, Names};
 use crate::redis::resp::rule;
 use crate::redis::server::BlockingConnection;
@@ -65,11 +66,21 @@ impl Client {
         options: &LockOptions,
         timeout: Duration,
     ) -> Result<Vec<Finding>> {
-        let until = Instant::now() + timeout.min(MAX_SPAN);
+        self.examine_reconnect_within(name, options, &TimeLimit::in_all(timeout))
+    }
+
+    /// For the command: [`examine_reconnect_with`](Self::examine_reconnect_with) with another kind of limit.
+    #[doc(hidden)]
+    pub fn examine_reconnect_within(
+        &self,
+        name: Option<&str>,
+        options: &LockOptions,
+        limit: &TimeLimit,
+    ) -> Result<Vec<Finding>> {
         let (named, name) = (name.is_some(), name.unwrap_or("portalock-doctor"));
         let (names, target) = (self.names_of(name)?, self.target());
         let (mut findings, has_rights, holders, sentinels) =
-            self.converse(names.slot(), timeout, |connection| {
+            limit.converse(self, names.slot(), |connection| {
                 let missing =
                     missing_rules(connection, &names, named, &[&NEEDED[..], &TO_SEE].concat())?;
                 let (config, memory) = (config(connection)?, memory(connection)?);
@@ -92,12 +103,11 @@ impl Client {
         // Run the scripts only if the user has all rights. Otherwise they could fail halfway, and leave a key behind.
         if has_rights {
             let unused = self.names_of(&scripts::unused_name(name))?;
-            let left = until.saturating_duration_since(Instant::now());
             let run = |connection: &mut BlockingConnection| scripts::examine(connection, &unused);
-            findings.push(self.converse(unused.slot(), left, run)?);
+            findings.push(limit.converse(self, unused.slot(), run)?);
         }
         if !failover::is_plain(target) {
-            target.route_within(names.slot(), true, timeout, &UNCANCELLABLE)?;
+            target.route_within(names.slot(), true, limit.left(), &UNCANCELLABLE)?;
             findings.push(match target.max_pause() {
                 Some(_) => failover::of_session_within_max_pause(target, options),
                 None => failover::of_session(target, options, &holders),
@@ -108,14 +118,13 @@ impl Client {
         findings.push(pause::of_next_failover(target, &lengths));
         findings.extend(pause::offer_of_max_pause(target, &lengths));
         // The errors of the two questions about the pause are ignored. If the server cannot be used, another finding says so.
-        let left = || until.saturating_duration_since(Instant::now());
         if has_rights {
             let ask = |connection: &mut BlockingConnection| {
                 pause::of_master(connection, target, &names, &lengths)
             };
-            findings.extend(self.converse(names.slot(), left(), ask).ok().flatten());
+            findings.extend(limit.converse(self, names.slot(), ask).ok().flatten());
         }
-        let found = named.then(|| self.pause(name, left()).ok()).flatten().flatten();
+        let found = named.then(|| self.pause(name, limit.left()).ok()).flatten().flatten();
         findings.extend(found.and_then(|found| pause::of_lock(name, found)));
         Ok(findings)
     }

@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use super::finding::Finding;
 use super::scripts::unused_name;
+use super::time_limit::TimeLimit;
 use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::oneshot::Oneshot;
-use crate::base::options::{LockOptions, MAX_SPAN, Wait};
+use crate::base::options::{LockOptions, Wait};
 use crate::base::threads;
 use crate::redis::server::GARBLING_SETTING;
 
@@ -19,16 +20,16 @@ impl Client {
     ///
     /// This is no part of [`examine`](Self::examine), because it starts threads, and counts in the client's statistics.
     #[doc(hidden)]
-    pub fn try_a_lock(&self, name: Option<&str>, timeout: Duration) -> Finding {
-        let until = Instant::now() + timeout.min(MAX_SPAN);
+    pub fn try_a_lock(&self, name: Option<&str>, limit: &TimeLimit) -> Finding {
         let (client, unused) = (self.without_events(), unused_name(name.unwrap_or("portalock")));
         let (done, outcome) = Oneshot::with_sender();
         // Run the trial on another thread. At a silent server an acquire can outlast its timeout, and the doctor has to end on
         // time.
+        let own = limit.clone();
         let started =
-            threads::spawn("portalock-trial", move || done.send(run(&client, &unused, until)));
+            threads::spawn("portalock-trial", move || done.send(run(&client, &unused, &own)));
         let outcome = match started {
-            Ok(()) => outcome.wait_for(timeout).unwrap_or_else(|| Ok(out_of_time())),
+            Ok(()) => await_within(&outcome, limit).unwrap_or_else(|| Ok(out_of_time())),
             Err(error) => Err(Error::new(Status::Internal, format!("no thread: {error}"))),
         };
         let finding = outcome.unwrap_or_else(|error| of_failure(&error, name.is_some()));
@@ -37,13 +38,27 @@ impl Client {
     }
 }
 
+/// Waits for the trial's outcome. The trial can move the limit meanwhile.
+fn await_within<T>(outcome: &Oneshot<T>, limit: &TimeLimit) -> Option<T> {
+    while outcome.has_sender() && !limit.left().is_zero() {
+        if let Some(outcome) = outcome.wait_for(limit.left()) {
+            return Some(outcome);
+        }
+    }
+    outcome.wait_for(Duration::ZERO)
+}
+
 /// Lets two lock objects compete for the lock. Both are writers without fencing, so the user needs no permission for any key.
-fn run(client: &Client, name: &str, until: Instant) -> Result<Finding> {
-    let left = || until.saturating_duration_since(Instant::now());
+fn run(client: &Client, name: &str, limit: &TimeLimit) -> Result<Finding> {
     let mut options = LockOptions::new();
     options.label("portalock doctor")?;
     let (holder, waiter) = (client.lock(name, options.clone())?, client.lock(name, options)?);
-    holder.acquire(Wait::For(left()))?;
+    holder.acquire(Wait::For(limit.left()))?;
+    // Each further step follows one that the server has answered.
+    let left = || {
+        limit.note_answer(Instant::now());
+        limit.left()
+    };
     match waiter.try_acquire() {
         Err(error) if error.status() == Status::Locked => {}
         Err(error) => return Err(error),

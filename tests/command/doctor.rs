@@ -1,12 +1,15 @@
 //! `portalock doctor` on servers that each have one thing wrong.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::process::{Ended, Program};
 use crate::support::Server;
 use crate::support::features::{Feature, has, is_finding_of_version};
+use crate::support::proxy::Proxy;
+use crate::support::timing::at_most;
 
 fn doctor(url: &str, words: &[&str]) -> Program {
     let program = Program::new(env!("CARGO_BIN_EXE_portalock"));
@@ -107,6 +110,30 @@ fn an_unreachable_server_is_an_error_and_no_finding() {
     assert!(!ended.err.contains("wrong@"), "{ended:?}");
     assert_eq!(doctor("redis://a", &["--url", "redis://b"]).code(), 64);
     assert_eq!(doctor("http://a", &[]).code(), 64);
+}
+
+/// At this distance the doctor's questions take more than 5 s. The three runs overlap, so that the test stays short.
+#[test]
+fn the_doctor_goes_on_while_the_server_answers_unless_it_has_a_timeout() {
+    let server = Server::start();
+    let far = Proxy::far(server.port(), Duration::from_millis(180));
+    let falls_silent = Proxy::editing(server.port(), |piece| {
+        if piece.is_request() && piece.has("CONFIG") {
+            piece.bytes.clear();
+        }
+    });
+    let patient = doctor(&far.url(), &["--json"]).start();
+    let limited = doctor(&far.url(), &["--timeout", "2"]).start();
+    let unanswered = doctor(&falls_silent.url(), &[]).start();
+    for (running, seconds) in [(limited, 2), (unanswered, 5)] {
+        let ended = running.wait();
+        assert!(ended.code() == 69 && ended.err.contains("does not answer"), "{ended:?}");
+        assert!(ended.took < at_most(Duration::from_secs(seconds + 1)), "{ended:?}");
+    }
+    let ended = patient.wait();
+    assert_eq!((ended.code(), ended.err.as_str()), (1, ""), "{ended:?}");
+    assert_eq!(problems(&ended), OF_VERSION.0);
+    assert!(ended.out.contains(r#""trial":"fine""#), "{ended:?}");
 }
 
 #[test]

@@ -475,9 +475,9 @@ pub struct Doctor {
     /// Take a lock that no other client uses, about twenty times, and show this process's statistics
     #[arg(long)]
     pub stats: bool,
-    /// How long the whole check may take
-    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = positive_seconds)]
-    pub timeout: Duration,
+    /// How long the whole check may take. By default it goes on until the server is silent for 5 seconds
+    #[arg(long, value_name = "SECONDS", value_parser = positive_seconds)]
+    pub timeout: Option<Duration>,
 }
 
 /// The longest time that the library accepts: a year.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Finding, LockOptions, Result, Severity, Stats, Wait};
+use portalock::{Client, Finding, LockOptions, Result, Severity, Stats, TimeLimit, Wait};
 use serde_json::{Value, json};
 
 use crate::arguments::Doctor;
@@ -13,20 +13,24 @@ use crate::output::{plain, print, quote, scope_line};
 
 /// How many times `--stats` acquires and releases its lock.
 const ROUNDS: usize = 20;
+/// How long the server may be silent, unless `--timeout` is given.
+const SILENCE: Duration = Duration::from_secs(5);
 /// The word that is shown for a trial lock that was not begun, or not finished.
 const SKIPPED: &str = "skipped";
 
 /// Prints the findings, the worst first. The exit status is that of the worst one.
 pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
-    let begun = Instant::now();
-    let mut findings = client.examine(arguments.lock.as_deref(), arguments.timeout)?;
+    let limit = time_limit(arguments);
+    let mut findings = client.examine_within(arguments.lock.as_deref(), &limit)?;
     if arguments.reconnect {
         let mut options = LockOptions::new();
         if let Some(timeout) = arguments.session_timeout {
             options.session_timeout(timeout)?;
         }
         let name = arguments.lock.as_deref();
-        let mut more = client.examine_reconnect_with(name, &options, arguments.timeout)?;
+        // These checks get a limit of their own. A silent replica can have used up the first, and is a finding, not a failure.
+        let mut more = client.examine_reconnect_within(name, &options, &time_limit(arguments))?;
+        limit.note_answer(Instant::now());
         more.retain(|finding| !findings.contains(finding));
         findings.extend(more);
     }
@@ -34,10 +38,12 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
         true => Some(use_a_lock(client, arguments)),
         false => None,
     };
-    let left = arguments.timeout.saturating_sub(begun.elapsed());
+    if usage.as_ref().is_some_and(|usage| usage.outcome.is_ok()) {
+        limit.note_answer(Instant::now());
+    }
     // After a finding of danger, skip the trial lock: it is expected to fail, and could use up the whole timeout.
     let mut trial = (status(&findings) != exit::DANGER)
-        .then(|| logging::muted(|| client.try_a_lock(arguments.lock.as_deref(), left)));
+        .then(|| logging::muted(|| client.try_a_lock(arguments.lock.as_deref(), &limit)));
     let verdict = trial.as_ref().map_or(SKIPPED, trial_word);
     // A trial that could not be finished must not change the exit status.
     findings.extend(trial.take_if(|trial| trial.severity >= Severity::Warning));
@@ -53,6 +59,13 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
     }
 }
 
+fn time_limit(arguments: &Doctor) -> TimeLimit {
+    match arguments.timeout {
+        Some(timeout) => TimeLimit::in_all(timeout),
+        None => TimeLimit::of_silence(SILENCE),
+    }
+}
+
 /// The lock that `--stats` has used, and the numbers of this process.
 struct Usage {
     name: String,
@@ -64,7 +77,7 @@ struct Usage {
 fn use_a_lock(client: &Client, arguments: &Doctor) -> Usage {
     let prefix = arguments.lock.as_deref().unwrap_or("portalock");
     let name = format!("{prefix}-doctor-{}", std::process::id());
-    let outcome = rounds(client, &name, arguments.timeout);
+    let outcome = rounds(client, &name, arguments.timeout.unwrap_or(SILENCE));
     Usage { name, outcome, stats: client.stats().unwrap_or_default() }
 }
 

@@ -20,6 +20,8 @@ pub(crate) struct BlockingConnection<'a> {
     stream: RespStream<Stream>,
     sockets: Sockets,
     until: Instant,
+    /// How far each answer moves `until`. `None` if the deadline is fixed.
+    time_per_answer: Option<Duration>,
     /// The connection has to be established by this time. A reused one has to answer by then.
     connected_by: Instant,
     /// Whether the connection is reused and has not answered since, so that it may be dead.
@@ -62,6 +64,7 @@ impl IdleBlockingConnection {
             stream,
             sockets,
             until,
+            time_per_answer: None,
             connected_by: until,
             is_unproven,
             owner: None,
@@ -158,6 +161,16 @@ impl<'a> BlockingConnection<'a> {
         self.until = until;
     }
 
+    /// From now on, the time that is left until the deadline begins anew with each answer.
+    pub(crate) fn go_on_while_answered(&mut self) {
+        self.time_per_answer = Some(self.until.saturating_duration_since(Instant::now()));
+    }
+
+    /// When the server last answered. `None` until it has accepted the login.
+    pub(crate) fn answered_at(&self) -> Option<Instant> {
+        self.is_logged_in().then(|| self.stream.stepped())
+    }
+
     /// Makes each wait fail once `cancellation` is triggered. Replies are then unread, so the connection cannot be reused.
     pub(crate) fn set_cancellation(&mut self, cancellation: &Cancellation) {
         self.cancellation = cancellation.clone();
@@ -229,6 +242,9 @@ impl<'a> BlockingConnection<'a> {
                 // Messages and ignored replies can be left from before the reuse, so they do not prove that the connection works.
                 self.is_unproven &=
                     matches!(frame, Frame::Answer(Answer::Nothing) | Frame::Message { .. });
+                if let (Frame::Answer(_), Some(time)) = (&frame, self.time_per_answer) {
+                    self.until = now + time;
+                }
                 return Ok(Some(frame));
             }
             let end = until.min(self.deadline());
