@@ -93,6 +93,8 @@ pub(crate) enum Cause {
     UnknownCommand,
     /// The user may send the command, but not with this key or channel.
     ForbiddenName,
+    /// The server needs a password, and the client has none.
+    NoPassword,
 }
 
 /// The result of a call that can fail.

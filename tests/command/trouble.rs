@@ -25,6 +25,28 @@ fn without_a_server_the_command_fails_at_once() {
     assert!(begun.elapsed() < LONG);
 }
 
+/// The command has a network of its own, because another program's server may listen at the default address of this host.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_refusal_at_the_default_address_says_that_it_is_the_default() {
+    let isolated = || {
+        let script = r#"PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@""#;
+        Program::new("unshare").args(&["--map-root-user", "--net", "sh", "-c", script, "sh"])
+    };
+    if !isolated().arg("true").command().status().is_ok_and(|status| status.success()) {
+        return crate::support::skip("a network namespace needs unshare(1), ip(8) and permission");
+    }
+    let says_so = |words: &[&str]| {
+        let ended = isolated().arg(env!("CARGO_BIN_EXE_portalock")).args(words).run();
+        assert!(ended.code() == 69 && ended.err.contains("127.0.0.1:6379"), "{ended:?}");
+        ended.err.lines().all(|line| line.contains("this is the default address"))
+    };
+    for words in [&["run", "x", "true"][..], &["holders", "x"], &["leader", "x"], &["doctor"]] {
+        assert!(says_so(words), "{words:?}");
+    }
+    assert!(!says_so(&["--url", "redis://127.0.0.1:6379", "run", "x", "true"]));
+}
+
 #[test]
 fn with_a_timeout_run_keeps_trying_to_connect() {
     let mut server = Server::start();

@@ -158,7 +158,7 @@ fn wrong_and_expired_certificates_are_refused() {
     let secure = Secure::start(&authority, "no");
     let unknown = Authority::new();
     let text = refusal(&secure.trusting(&unknown));
-    assert!(text.contains("not signed by a trusted CA"), "{text}");
+    assert!(text.contains("not signed by a trusted CA") && text.contains("tls_ca_file"), "{text}");
 
     let wrong = secure.client(|options| {
         options.tls_ca_file(authority.ca()).tls_server_name("other.example");

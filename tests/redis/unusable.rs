@@ -10,7 +10,7 @@ use crate::support::Server;
 use crate::support::fake::{Fake, PASSWORD, answer, swallow};
 use crate::support::nowhere::{UNKNOWN_HOST, closed_port};
 use crate::support::timing::at_most;
-use crate::{failure, ms, wait};
+use crate::{LONG, failure, ms, wait};
 
 /// The timeout of each call in milliseconds, and how much longer it may take.
 const SPAN: u64 = 400;
@@ -84,6 +84,16 @@ fn a_wrong_or_missing_password_is_a_login_error() {
     assert_unusable(&format!("redis://127.0.0.1:{port}"), Status::Auth);
     assert_unusable(&format!("{}?pass={PASSWORD}", server.url()), Status::Auth);
     assert_unusable(&server.url(), Status::Auth);
+    let message = |url: String| failure(crate::client(&url).ping(LONG)).to_string();
+    for query in ["", "?protocol=resp2"] {
+        let missing = message(format!("redis://127.0.0.1:{port}{query}"));
+        assert_eq!(missing, "the server needs a password, and the URL has none");
+    }
+    let only_user = message(format!("redis://ann@127.0.0.1:{port}"));
+    assert!(only_user.contains("a user, but no password"), "{only_user}");
+    // The URL's password is for the master, and the server here stands in for a sentinel.
+    let of_sentinel = message(format!("redis-sentinel://:another@127.0.0.1:{port}/main"));
+    assert!(of_sentinel.contains("URL takes it as sentinel_password"), "{of_sentinel}");
 }
 
 #[test]

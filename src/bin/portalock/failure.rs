@@ -5,7 +5,7 @@ use std::io;
 
 use portalock::{Error, Status};
 
-use crate::{exit, secret};
+use crate::{default_url, exit, secret};
 
 /// Why a subcommand has failed.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::new(code_of(error.status()), error.message())
+        Self::new(code_of(error.status()), default_url::explain(&error))
     }
 }
 

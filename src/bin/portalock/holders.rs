@@ -9,6 +9,7 @@ use portalock::{
 use serde_json::{Value, json};
 
 use crate::arguments::Holders;
+use crate::default_url::explain;
 use crate::exit;
 use crate::failure::{Failure, Outcome, code_of};
 use crate::member::{self, now_ms};
@@ -64,7 +65,7 @@ pub fn holders(client: &Client, arguments: &Holders) -> Outcome {
             let Some(error) = check.failure(arguments) else {
                 continue;
             };
-            say(&format!("{}: {}", quote(check.name), error.message()));
+            say(&format!("{}: {}", quote(check.name), explain(error)));
             failed = true;
         }
         if !arguments.watch || failed || !shown {
@@ -128,7 +129,7 @@ fn as_text(check: &Check) -> String {
     let (name, Permits { members, total, pause, .. }) = (quote(check.name), &check.known);
     let paused = pause.map(pause::describe);
     let summary = match (&check.error, total) {
-        (Some(error), _) => format!(" {}", error.message()),
+        (Some(error), _) => format!(" {}", explain(error)),
         _ if members.is_empty() => {
             return format!("{name}: {}\n", paused.as_deref().unwrap_or("free"));
         }

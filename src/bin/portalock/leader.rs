@@ -4,6 +4,7 @@ use portalock::{Client, Member, Status};
 use serde_json::json;
 
 use crate::arguments::Leader;
+use crate::default_url::explain;
 use crate::failure::Outcome;
 use crate::output::{print, say};
 use crate::{exit, member};
@@ -17,7 +18,7 @@ pub fn leader(client: &Client, arguments: &Leader) -> Outcome {
             Ok(None) => (None, "nobody", exit::CONFLICT),
             Err(error) if error.status() == Status::Unclear => (None, "unclear", exit::UNCLEAR),
             Err(error) if arguments.watch && error.is_retryable() => {
-                say(&format!("{}; portalock keeps trying", error.message()));
+                say(&format!("{}; portalock keeps trying", explain(&error)));
                 continue;
             }
             Err(error) => return Err(error.into()),

@@ -1,6 +1,7 @@
 //! `portalock` runs commands under a lock, and shows who holds a lock.
 
 mod arguments;
+mod default_url;
 mod doctor;
 mod evict;
 mod exit;

@@ -9,12 +9,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use portalock::{Client, ClientOptions, MAX_TEXT_BYTES};
 
 use crate::arguments::{Arguments, Command, Doctor, Server, Tls};
+use crate::default_url::{self, DEFAULT_URL};
 use crate::exit;
 use crate::failure::Failure;
 
 /// The variable that has the URL if no option names one.
 pub const URL_VARIABLE: &str = "PORTALOCK_URL";
-const DEFAULT_URL: &str = "redis://127.0.0.1:6379";
 
 /// The server's URL in its normalized form. It includes `--prefix`, so that a command that inherits the URL uses the same
 /// locks.
@@ -53,7 +53,7 @@ fn written_url(arguments: &Arguments) -> Result<String, Failure> {
         Err(std::env::VarError::NotUnicode(_)) => {
             Err(Failure::new(exit::USAGE, format!("{URL_VARIABLE} is not valid UTF-8")))
         }
-        Err(std::env::VarError::NotPresent) => Ok(DEFAULT_URL.to_owned()),
+        Err(std::env::VarError::NotPresent) => Ok(default_url::choose()),
     }
 }
 

@@ -3,7 +3,7 @@
 use super::login::Login;
 use super::refusal::{Lacks, Reason, Refusal};
 use super::rule;
-use crate::base::error::{Error, Status};
+use crate::base::error::{Cause, Error, Status};
 
 /// The error for a command that has to succeed. `command` is the ACL rule for the command, and `names` the pattern for its keys
 /// or channels.
@@ -30,6 +30,12 @@ pub(super) fn of_login(
     rule: Option<&str>,
 ) -> Error {
     let status = refusal.reason.status();
+    let lacks_password = login.is_some_and(|login| login.password.is_none());
+    if lacks_password && refusal.reason == Reason::NotLoggedIn {
+        // The server's own words are left out. They advise another form of `HELLO`, which no user can act on.
+        let text = "the server needs a password, and the URL has none";
+        return Error::new(status, text).caused_by(Some(Cause::NoPassword));
+    }
     let what = match refusal.reason {
         Reason::WrongPassword | Reason::NotLoggedIn => "does not accept the user or the password",
         Reason::Forbidden(_) => "denies this user the login commands",
@@ -49,6 +55,10 @@ pub(super) fn of_login(
         text.push_str(
             " (the password begins or ends with white space, which counts as part of it)",
         );
+    }
+    // A user without a password is refused in the same words as an unknown user, so the missing password is only a hint.
+    if status == Status::Auth && lacks_password {
+        text.push_str(" (the URL has a user, but no password)");
     }
     text.extend(rule.map(|rule| refusal.missing_rule(rule)));
     Error::new(status, text).caused_by(refusal.reason.cause())

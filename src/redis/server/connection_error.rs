@@ -5,7 +5,7 @@ use std::io;
 use super::echo::GARBLING_SETTING;
 use super::server::Server;
 use crate::base::descriptors;
-use crate::base::error::{Error, Status};
+use crate::base::error::{Cause, Error, Status};
 use crate::redis::transport;
 
 /// The reason why a connection cannot be used any more.
@@ -51,8 +51,8 @@ impl ConnectionError {
                 let text = format!("the connection to {server} ended: {error}{hint}");
                 Error::new(Status::Disconnected, text)
             }
-            Self::Refused(error) if server.was_found() => server.name_in(error),
-            Self::Refused(error) | Self::Demoted(error) => error.clone(),
+            Self::Refused(error) => describe_refusal(error, server),
+            Self::Demoted(error) => error.clone(),
             Self::GarbledEcho => {
                 let text = format!("{server} garbled a message; set {GARBLING_SETTING} to 0 there");
                 Error::new(Status::Disconnected, text)
@@ -66,6 +66,14 @@ impl ConnectionError {
             }
         }
     }
+}
+
+fn describe_refusal(error: &Error, server: &Server) -> Error {
+    let mut error = error.clone();
+    if error.cause() == Some(Cause::NoPassword) {
+        error = Error::new(error.status(), format!("{error}{}", server.whose_password()));
+    }
+    if server.was_found() { server.name_in(&error) } else { error }
 }
 
 fn connect_status(error: &io::Error) -> Status {

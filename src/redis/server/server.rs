@@ -174,6 +174,17 @@ impl Server {
         Error::new(Status::Unresponsive, format!("cannot connect to {self} in time{hint}"))
     }
 
+    /// Completes the error that the URL has no password. A URL with sentinels has two logins, and may have the other password.
+    pub(super) fn whose_password(&self) -> &'static str {
+        match self.kind {
+            Kind::Master(_) => " for the master",
+            Kind::Named if self.access.router.is_none() => {
+                " for the sentinels; a redis-sentinel:// URL takes it as sentinel_password"
+            }
+            _ => "",
+        }
+    }
+
     /// The likely causes if the server closes the connection before its first answer.
     pub(super) fn causes_of_hang_up(&self) -> String {
         const PROXY: &str = "a proxy that has no master behind it, or no pub/sub";

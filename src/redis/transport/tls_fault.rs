@@ -70,7 +70,9 @@ fn flaw(fault: &CertificateError) -> String {
     use CertificateError::*;
     let words = match fault {
         // `BadSignature`: an authority has the name of a trusted one, but another key.
-        UnknownIssuer | BadSignature => "is not signed by a trusted CA",
+        UnknownIssuer | BadSignature => {
+            "is not signed by a trusted CA; give the certificate of its CA as tls_ca_file"
+        }
         Expired | ExpiredContext { .. } => "has expired",
         NotValidYet | NotValidYetContext { .. } => "is not valid yet",
         NotValidForNameContext { expected, presented } if presented.is_empty() => {

@@ -16,6 +16,7 @@ use super::release::await_removals;
 use super::silence::{self, Searches};
 use super::spawn::outer_permits;
 use crate::arguments::Run;
+use crate::default_url::explain;
 use crate::failure::Failure;
 use crate::news::{self, Inbox, News};
 use crate::obstacles::Wanted;
@@ -365,7 +366,7 @@ impl Waiting<'_> {
     fn say_trouble(&mut self, error: &Error) {
         if self.left().is_some() {
             self.live.erase();
-            say(&format!("{}; portalock keeps trying", error.message()));
+            say(&format!("{}; portalock keeps trying", explain(error)));
         }
     }
 
