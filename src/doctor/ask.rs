@@ -262,10 +262,18 @@ fn rights(
     for right in RIGHTS.into_iter().chain(besides) {
         found.push((right, dry_run(connection, user, &words.real(right))?));
     }
-    // Where `ACL DRYRUN` gave no answer, test the right by really sending a harmless form of its command.
     for (right, standing) in &mut found {
-        if let (Permission::Unknown, Some(harmless)) = (&*standing, words.harmless(*right)) {
-            *standing = Permission::of(&question(connection, &harmless)?);
+        let Some(harmless) = words.harmless(*right) else { continue };
+        match (*right, &*standing) {
+            // A server can allow `EVAL` and still have its scripts turned off, so run one even after a dry run.
+            (Right::Script, Permission::Given | Permission::Unknown) => {
+                *standing = Permission::of_script(&question(connection, &harmless)?);
+            }
+            // Where `ACL DRYRUN` gave no answer, test the right by really sending a harmless form of its command.
+            (_, Permission::Unknown) => {
+                *standing = Permission::of(&question(connection, &harmless)?)
+            }
+            _ => {}
         }
     }
     try_reaping(connection, names, &mut found)?;

@@ -74,6 +74,17 @@ impl Permission {
             _ => Self::Given,
         }
     }
+
+    /// Reads the answer to a script that cannot fail by itself. So an error with an unknown reason means that no script runs,
+    /// as on Garnet with its default settings.
+    pub(super) fn of_script(reply: &Reply) -> Self {
+        match reply {
+            Reply::Refused(refusal) if refusal.reason == Reason::Other => {
+                Self::Refused(refusal.to_string())
+            }
+            reply => Self::of(reply),
+        }
+    }
 }
 
 impl Right {
@@ -164,6 +175,11 @@ impl Right {
             Permission::NoName => (
                 "this user may run the command, but not with the names of this lock".to_owned(),
                 format!("ACL SETUSER … {name}"),
+            ),
+            Permission::Refused(words) if self == Self::Script => (
+                format!("the server does not run scripts: {words}"),
+                "turn on Lua scripts at the server; if there is a proxy, let it forward EVAL"
+                    .to_owned(),
             ),
             Permission::Refused(words) => (
                 format!("the server refuses the command in the form that locks need: {words}"),

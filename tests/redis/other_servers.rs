@@ -128,3 +128,41 @@ fn locks_never_hold_at_an_active_replica() {
         assert!(error.message().contains("has the role active-replica"), "{error}");
     }
 }
+
+/// Garnet confirms subscriptions with arrays, also in RESP3.
+#[test]
+fn a_server_that_confirms_with_arrays_is_used_with_resp2() {
+    needs!(Resp3);
+    let server = Server::start();
+    let as_array = |kind: &str| {
+        let rest = format!("3\r\n${}\r\n{kind}\r\n", kind.len());
+        (format!(">{rest}"), format!("*{rest}"))
+    };
+    let replies = vec![as_array("subscribe"), as_array("unsubscribe")];
+    let url = imitate(&server, vec![word("ACL", "UNKNOWN")], replies);
+    let holder = lone_lock(&url, "jobs");
+    holder.acquire(Wait::For(LONG)).unwrap();
+    assert_eq!(status(lone_lock(&url, "jobs").try_acquire()), Status::Locked);
+    assert_eq!(client(&url).holders("jobs", LONG).unwrap().len(), 1);
+    holder.release_wait(LONG).unwrap();
+    assert!(problems(&url, None).iter().any(|finding| finding.found.starts_with("RESP2")));
+}
+
+/// Garnet has its scripts turned off by default. A dry run does not show that.
+#[test]
+fn the_doctor_reports_an_unknown_error_of_a_trivial_script() {
+    let server = Server::start();
+    let eval = |script: &str| format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n", script.len());
+    let of_scripts = |error: &str, mut changes: Vec<Change>| {
+        changes.push((eval("return 1"), eval(&format!("return redis.error_reply('{error}')"))));
+        let found = problems(&imitate(&server, changes, vec![]), None);
+        found.into_iter().find(|finding| finding.subject == "+eval")
+    };
+    let disabled = "ERR This instance has Lua scripting support disabled";
+    for changes in [vec![], vec![word("ACL", "UNKNOWN")]] {
+        let finding = of_scripts(disabled, changes).unwrap();
+        assert_eq!(finding.severity, Severity::Warning);
+        assert!(finding.found.contains(disabled), "{finding:?}");
+    }
+    assert_eq!(of_scripts("LOADING not yet", vec![]), None);
+}

@@ -413,6 +413,7 @@ impl<T: Transport> Session<T> {
         let reason = match error {
             ConnectionError::Garbage(_)
             | ConnectionError::GarbledEcho
+            | ConnectionError::ConfirmedWithArray
             | ConnectionError::Refused(_) => LossReason::Protocol,
             ConnectionError::Connect(_) | ConnectionError::Closed(_) => LossReason::Disconnected,
             ConnectionError::Demoted(_) => LossReason::Demoted,

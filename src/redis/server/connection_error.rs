@@ -20,6 +20,9 @@ pub(crate) enum ConnectionError {
     Garbage(bool),
     /// The server garbled a message that the connection published to itself. The next connection uses RESP2.
     GarbledEcho,
+    /// The server confirmed a subscription in the form of RESP2, although the connection speaks RESP3. The next connection uses
+    /// RESP2.
+    ConfirmedWithArray,
     /// The server refused a command that has to succeed.
     Refused(Error),
     /// The server is not the master of the lock's slot, or does not know whether it is.
@@ -53,6 +56,12 @@ impl ConnectionError {
             }
             Self::Refused(error) => describe_refusal(error, server),
             Self::Demoted(error) => error.clone(),
+            Self::ConfirmedWithArray => {
+                let text = format!(
+                    "{server} confirms subscriptions as in RESP2; add protocol=resp2 to the URL"
+                );
+                Error::new(Status::Disconnected, text)
+            }
             Self::GarbledEcho => {
                 let text = format!("{server} garbled a message; set {GARBLING_SETTING} to 0 there");
                 Error::new(Status::Disconnected, text)

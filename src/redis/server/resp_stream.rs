@@ -700,6 +700,11 @@ impl<T: Transport> RespStream<T> {
         let by_push =
             matches!(expect, Expect::Subscribed(_) | Expect::Dropped(_) | Expect::Left(_));
         if by_push && refusal.is_none() {
+            // Garnet confirms with arrays in RESP3 too. With RESP2 an array never gets here, because it is the usual form.
+            if let Value::Array(_) = value {
+                self.version.learn_resp2();
+                return Err(ConnectionError::ConfirmedWithArray);
+            }
             return Err(ConnectionError::Garbage(false));
         }
         self.answered(expect, &value, refusal, now)
@@ -827,13 +832,8 @@ impl<T: Transport> RespStream<T> {
     ) -> Result<Frame, ConnectionError> {
         self.note_answer(now);
         self.leaves.note_answered(expect);
-        if expect == Expect::Hello
-            && refusal.is_some_and(Refusal::shows_resp2_only)
-            && self.version.learn_resp2()
-        {
-            log::info!(
-                "the server speaks RESP2 only: the client opens two connections instead of one"
-            );
+        if expect == Expect::Hello && refusal.is_some_and(Refusal::shows_resp2_only) {
+            self.version.learn_resp2();
         }
         self.check_server(expect, value)?;
         self.naming.read(expect, refusal).map_err(ConnectionError::Refused)?;

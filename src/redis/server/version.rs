@@ -24,14 +24,18 @@ impl RespVersion {
         self.resp2.load(Ordering::Acquire)
     }
 
-    /// Notes that the server refuses RESP3. Returns `true` the first time.
-    pub(crate) fn learn_resp2(&self) -> bool {
-        !self.resp2.swap(true, Ordering::AcqRel)
+    /// Notes that the server lacks RESP3, at least for subscriptions, and logs that the first time.
+    pub(crate) fn learn_resp2(&self) {
+        if !self.resp2.swap(true, Ordering::AcqRel) {
+            log::info!(
+                "the server speaks RESP2 only: the client opens two connections instead of one"
+            );
+        }
     }
 
     /// Notes that the server garbles RESP3, and warns of that the first time.
     pub(super) fn learn_garbling(&self) {
-        self.learn_resp2();
+        self.resp2.store(true, Ordering::Release);
         if !self.garbles_resp3.swap(true, Ordering::AcqRel) {
             log::warn!(target: "portalock::setup", "the server garbles RESP3 messages, as Valkey 9 does with 7 or more io-threads; \
                 the client falls back to RESP2, which is slower; set {GARBLING_SETTING} to 0 on the server");
