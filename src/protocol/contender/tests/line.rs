@@ -199,7 +199,8 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
     const WAITERS: u32 = 200;
     let gap = |number| {
         let jitter = number * 65_536 / WAITERS;
-        let waiter = Waiter { unavailable: ms(1_000), gives_up_at: None, jitter };
+        let waiter =
+            Waiter { unavailable: ms(1_000), gives_up_at: None, hand_over_trips: 1, jitter };
         let (mut line, out) = (Line::new(4), &mut VecDeque::new());
         line.enter(ms(0), waiter, out);
         line.on_reply(
@@ -233,7 +234,8 @@ fn later_questions_are_answered_to_the_block_and_spare_a_crowd_of_readers() {
 
 #[test]
 fn a_wrong_count_shortens_the_line_only_by_degrees() {
-    let waiter = Waiter { unavailable: ms(1_000), gives_up_at: None, jitter: 32_768 };
+    let waiter =
+        Waiter { unavailable: ms(1_000), gives_up_at: None, hand_over_trips: 1, jitter: 32_768 };
     let (mut line, out) = (Line::new(4), &mut VecDeque::new());
     line.enter(ms(0), waiter, out);
     let mut first_question = |length| {
@@ -249,7 +251,8 @@ fn a_wrong_count_shortens_the_line_only_by_degrees() {
 
 #[test]
 fn a_wrong_count_does_not_move_a_waiter_ahead() {
-    let waiter = Waiter { unavailable: ms(1_000), gives_up_at: None, jitter: 32_768 };
+    let waiter =
+        Waiter { unavailable: ms(1_000), gives_up_at: None, hand_over_trips: 1, jitter: 32_768 };
     let (mut line, out) = (Line::new(4), &mut VecDeque::new());
     line.enter(ms(0), waiter, out);
     for length in [Some(900), None, None, Some(890)] {
