@@ -114,8 +114,10 @@ impl Connector {
                 {
                     self.note_failure(address, !is_reached.get());
                 }
-                if let (Via::Pooled { .. }, Ok(_)) = (via, &outcome) {
-                    self.give_back(blocking, login, begun);
+                if let (Via::Pooled { .. }, Ok(_)) = (via, &outcome)
+                    && let Some(logged_in_at) = blocking.logged_in_at()
+                {
+                    self.give_back(blocking, login, logged_in_at - begun, begun);
                 }
                 outcome
             });
@@ -195,7 +197,7 @@ impl Connector {
         blocking.set_cancellation(cancellation);
         let outcome = talk(&mut blocking);
         match &outcome {
-            Ok(_) => self.give_back(blocking, pooled.login, begun),
+            Ok(_) => self.give_back(blocking, pooled.login, pooled.login_time, begun),
             // These errors say nothing about the server. Only this connection is closed, because late replies may still arrive on
             // it.
             Err(error) if matches!(error.status(), Status::Unclear | Status::Cancelled) => {}
@@ -213,10 +215,22 @@ impl Connector {
         Some(outcome)
     }
 
-    fn give_back(&self, blocking: BlockingConnection, login: u32, begun: Instant) {
+    fn give_back(
+        &self,
+        blocking: BlockingConnection,
+        login: u32,
+        login_time: Duration,
+        begun: Instant,
+    ) {
         if let Some(blocking) = blocking.into_idle() {
             let (since, took) = (uptime(), begun.elapsed());
-            self.idle.put_blocking(PooledBlockingConnection { blocking, login, since, took });
+            self.idle.put_blocking(PooledBlockingConnection {
+                blocking,
+                login,
+                login_time,
+                since,
+                took,
+            });
         }
     }
 

@@ -210,22 +210,23 @@ impl Pool {
     }
 
     /// Joins on an open connection, if one leads to the server of this slot. `membership` creates the membership for
-    /// it.
+    /// it. `answer_by` is when the attempt gives up if the server has not answered.
     pub(crate) fn join_open(
         &self,
         slot: Option<u16>,
         kind: HoldKind,
+        answer_by: Option<Instant>,
         membership: impl Fn(&Arc<Connection>) -> Box<Membership>,
     ) -> Option<ReplyReader> {
         if let Some(shared) = &self.shared {
             let connection = shared.find(kind, |other| self.leads_to(slot, other) == Some(true))?;
-            return self.add(&connection, membership(&connection)).ok();
+            return self.add(&connection, membership(&connection), answer_by).ok();
         }
         loop {
             let of_lock = self.connector.idle.take_for_lock(slot);
             let connection = of_lock.or_else(|| self.take_over_from_observer(slot))?;
             if connection.takes_locks()
-                && let Ok(reader) = self.add(&connection, membership(&connection))
+                && let Ok(reader) = self.add(&connection, membership(&connection), answer_by)
             {
                 return Some(reader);
             }
@@ -276,11 +277,12 @@ impl Pool {
         &self,
         connection: &Arc<Connection>,
         membership: Box<Membership>,
+        answer_by: Option<Instant>,
     ) -> Result<ReplyReader> {
         if self.target.sentinels().is_some() && membership.usage() != Usage::Plain {
             connection.require_sentinel_votes(&self.target.router);
         }
-        connection.add(membership)
+        connection.add(membership, answer_by)
     }
 
     fn leads_to(&self, slot: Option<u16>, connection: &Connection) -> Option<bool> {
@@ -321,7 +323,7 @@ impl Pool {
                 shared.find_or_open(kind, is_wanted, is_astray, |id| open(Some(id)))?
             }
         };
-        let reader = self.add(&connection, membership(&connection))?;
+        let reader = self.add(&connection, membership(&connection), None)?;
         // Starting a thread takes about as long as the first round trip. So it starts after the first bytes are sent.
         keep_alive.start()?;
         Ok(reader)

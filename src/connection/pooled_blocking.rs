@@ -9,6 +9,9 @@ pub(super) struct PooledBlockingConnection {
     pub(super) blocking: IdleBlockingConnection,
     /// The revision of the login that the connection has used.
     pub(super) login: u32,
+    /// How long it took to connect and to log in. A lock judges by this how soon the server should answer. `took` would mislead
+    /// it, because a query also waits for members.
+    pub(super) login_time: Duration,
     /// The uptime since which the connection is unused.
     pub(super) since: Duration,
     /// How long the connection's latest query took, or its login if it comes from a lock. This estimates how long the next query

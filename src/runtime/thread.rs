@@ -262,3 +262,20 @@ impl Timer {
         self.keep_alive.deregister(self.key);
     }
 }
+
+#[test]
+fn putting_off_a_task_that_has_ended_leaves_the_next_owner_of_its_socket_armed() {
+    let keep_alive = KeepAlive::new().unwrap();
+    let (socket, other_end) = crate::redis::transport::OwnSocket::pair().unwrap();
+    let sockets = Sockets::one(socket);
+    let [ended, next_owner] = [keep_alive.new_key(), keep_alive.new_key()];
+    // SAFETY: the sockets stay open until they are removed below.
+    unsafe { keep_alive.add_sockets(next_owner, &sockets) }.unwrap();
+    keep_alive.arm(next_owner, &sockets, [false; 2]).unwrap();
+    keep_alive.put_off(ended, &sockets, Duration::ZERO);
+    other_end.send(b"reply").unwrap();
+    let mut events = Events::new();
+    keep_alive.poller.wait(&mut events, Some(Duration::from_secs(10))).unwrap();
+    keep_alive.remove_sockets(&sockets);
+    assert_eq!(Vec::from_iter(events.iter().map(|event| event.key)), [next_owner]);
+}

@@ -51,6 +51,7 @@ mod pauses;
 mod period;
 mod period_costs;
 mod pool_size;
+mod pooled_connections;
 mod queue;
 mod readers;
 mod reaping;

@@ -62,7 +62,12 @@ impl Connection {
 
     /// Adds a membership and lets it join. Fails without sending anything if the connection has ended, was unused for too long,
     /// or still waits for the server to confirm an earlier leave. After a failure the connection takes no more locks.
-    pub(crate) fn add(self: &Arc<Self>, membership: Box<Membership>) -> Result<ReplyReader> {
+    /// `answer_by` is when the attempt gives up if the server has not answered.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        membership: Box<Membership>,
+        answer_by: Option<Instant>,
+    ) -> Result<ReplyReader> {
         let mut core = self.lock_to_write();
         let now = core.now();
         let attempt = membership.attempt();
@@ -79,7 +84,7 @@ impl Connection {
             if !has_written {
                 core.session.write(now);
             }
-            core.begin_doubt(reused_at, now);
+            core.begin_doubt(reused_at, answer_by, now);
         }
         if added.is_err() || !core.session.is_open() {
             core.retired = true;

@@ -234,12 +234,11 @@ impl Connection {
         Self::of_session(keep_alive, to, session, opening, options, counters)
     }
 
-    /// Turns the unused connection of an observer into one for locks. `login_time`, which estimates how fast the server answers,
-    /// is set to the duration of the observer's last query.
+    /// Turns the unused connection of an observer into one for locks.
     pub(super) fn adopt(
         keep_alive: &Arc<KeepAlive>,
         to: Destination,
-        PooledBlockingConnection { blocking, login, took, .. }: PooledBlockingConnection,
+        PooledBlockingConnection { blocking, login, login_time, .. }: PooledBlockingConnection,
         options: &ClientOptions,
         counters: Arc<Counters>,
     ) -> Option<Arc<Self>> {
@@ -247,7 +246,8 @@ impl Connection {
         let session =
             Session::of_stream(stream, &to.server, to.list_cache.clone(), options.connect_timeout);
         let learned = to.server.access.learned();
-        let opening = Opening { sockets, uptime: uptime(), learned, login, login_time: Some(took) };
+        let opening =
+            Opening { sockets, uptime: uptime(), learned, login, login_time: Some(login_time) };
         Self::of_session(keep_alive, to, session, opening, options, counters).ok()
     }
 
@@ -389,13 +389,20 @@ impl Connection {
 }
 
 /// The shortest and the longest wait for the first reply on a reused connection, before it is checked for staleness. Within these
-/// limits, the wait grows with the time that the login took.
+/// limits, [`first_wait`] decides.
 const SHORTEST_WAIT: Duration = Duration::from_millis(200);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// If an attempt gives up on a reused connection that has not answered, the client stops using its other idle connections too, as
 /// they may have been dropped as well (`suspect_path`). That happens only if the attempt has waited as long as a login takes,
 /// plus this margin.
 const SUSPICIOUS: Duration = Duration::from_millis(20);
+
+/// How long a reused connection may be silent before it is checked for staleness. The wait grows with the time that the login
+/// took. But the login may have met a stall, so the wait leaves half of the attempt's `time_left` for a new connection.
+fn first_wait(login_time: Duration, time_left: Option<Duration>) -> Duration {
+    let longest = time_left.map_or(LONGEST_WAIT, |left| left / 2);
+    (SHORTEST_WAIT + login_time * 2).min(longest).clamp(SHORTEST_WAIT, LONGEST_WAIT)
+}
 
 /// A connection without locks has no health checks, so the next lock has to find out whether it still works.
 impl Connection {
@@ -435,7 +442,13 @@ impl Connection {
                 let blocking =
                     IdleBlockingConnection::of(self.address.clone(), stream, self.sockets.clone());
                 let (login, since) = (core.login, uptime());
-                return Some(PooledBlockingConnection { blocking, login, since, took: login_time });
+                return Some(PooledBlockingConnection {
+                    blocking,
+                    login,
+                    login_time,
+                    since,
+                    took: login_time,
+                });
             }
             let left = until.saturating_duration_since(Instant::now());
             if core.session.is_quiet() || left.is_zero() {
@@ -486,11 +499,12 @@ impl Connection {
 
 impl Core {
     /// Starts to watch for the first reply on an idle connection that a lock has reused, because the network may have dropped the
-    /// connection silently. `asked` is the uptime at which the lock sent its join.
-    fn begin_doubt(&mut self, asked: Duration, now: Instant) {
+    /// connection silently. `asked` is the uptime at which the lock sent its join, and at `answer_by` it gives up.
+    fn begin_doubt(&mut self, asked: Duration, answer_by: Option<Instant>, now: Instant) {
         self.drop_answered_doubt();
         if let (Some(silent_since), Some(login)) = (self.session.silent_since(), self.login_time) {
-            let next_look = now + (SHORTEST_WAIT + login * 2).min(LONGEST_WAIT);
+            let time_left = answer_by.map(|at| at.saturating_duration_since(now));
+            let next_look = now + first_wait(login, time_left);
             self.doubt.get_or_insert(Doubt { asked, silent_since, next_look });
         }
     }

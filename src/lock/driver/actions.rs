@@ -170,7 +170,10 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     // A holder always returns on a new connection: whatever has ended its old one may have broken the open ones too.
     let may_reuse =
         plan.kind.usage != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
-    if may_reuse && let Some(reader) = pool.join_open(core.names.slot(), plan.kind, membership) {
+    if may_reuse
+        && let Some(reader) =
+            pool.join_open(core.names.slot(), plan.kind, plan.answer_by, membership)
+    {
         serve(core, plan, reader, caller);
         return Input::Joined { is_new: false };
     }

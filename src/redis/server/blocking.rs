@@ -26,6 +26,7 @@ pub(crate) struct BlockingConnection<'a> {
     connected_by: Instant,
     /// Whether the connection is reused and has not answered since, so that it may be dead.
     is_unproven: bool,
+    logged_in_at: Option<Instant>,
     /// The lock that the questions are about.
     owner: Option<Owner>,
     cancellation: Cancellation,
@@ -67,6 +68,7 @@ impl IdleBlockingConnection {
             time_per_answer: None,
             connected_by: until,
             is_unproven,
+            logged_in_at: None,
             owner: None,
             cancellation: UNCANCELLABLE.clone(),
         }
@@ -121,6 +123,11 @@ impl<'a> BlockingConnection<'a> {
     /// Whether the connection is established and the server has accepted the login.
     pub(crate) fn is_logged_in(&self) -> bool {
         self.stream.is_logged_in()
+    }
+
+    /// When the server accepted the login of a new connection.
+    pub(crate) fn logged_in_at(&self) -> Option<Instant> {
+        self.logged_in_at
     }
 
     /// Whether the server has owed an answer for this long.
@@ -260,8 +267,12 @@ impl<'a> BlockingConnection<'a> {
         &mut self,
         step: impl FnOnce(&mut RespStream<Stream>) -> std::result::Result<T, ConnectionError>,
     ) -> Result<T> {
-        step(&mut self.stream)
-            .map_err(|error| error.describe(self.server, self.stream.is_logged_in()))
+        let was_logged_in = self.is_logged_in();
+        let outcome = step(&mut self.stream);
+        if self.is_logged_in() && !was_logged_in {
+            self.logged_in_at = Some(Instant::now());
+        }
+        outcome.map_err(|error| error.describe(self.server, self.is_logged_in()))
     }
 
     /// The error for a server that did not answer before the deadline.
