@@ -141,7 +141,8 @@ impl ClientOptions {
     }
 
     /// Names the file whose first line the client's URL came from. The client follows changes of the user and the
-    /// password in it, as with [`password_file`](Self::password_file).
+    /// password in it, as with [`password_file`](Self::password_file). It keeps its `max_pause` and `reservation_time`, and
+    /// logs a warning if they change.
     pub fn url_file(&mut self, file: impl AsRef<Path>) -> &mut Self {
         self.url_file = Some(file.as_ref().to_owned());
         self

@@ -1,7 +1,9 @@
 //! Brings new credentials to the connections of a client: from the program, or from files that have changed.
 //!
-//! A file system can block. So a client with such files has a thread that reads them.
+//! A file system can block. So a client with such files has a thread that reads them. That thread also warns of changed
+//! times in the URL file.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -13,7 +15,7 @@ use crate::base::options::ClientOptions;
 use crate::base::pruning::push_weak;
 use crate::redis::resp::Login;
 use crate::redis::transport::Tls;
-use crate::routing::{LoginFile, Target};
+use crate::routing::{LoginFile, Target, TimesFile};
 use crate::runtime::spawn;
 
 /// The time between two readings of the files.
@@ -27,6 +29,8 @@ pub(crate) struct Credentials {
     connections: Mutex<Vec<Weak<Connection>>>,
     has_login_file: bool,
     has_tls_files: bool,
+    /// Whether the client has made a lock with `reconnect`. The times in the URL matter to no other lock.
+    has_reconnect: AtomicBool,
     /// How long a refused call waits for new credentials.
     patience: Duration,
     readings: Mutex<Readings>,
@@ -56,26 +60,37 @@ impl Credentials {
     pub(super) fn start(connector: &Connector, options: &ClientOptions) -> Result<Arc<Self>> {
         let target = &connector.target;
         let file = LoginFile::open(target, options)?;
+        let times = TimesFile::open(target, options);
         let credentials = Arc::new(Self {
             target: target.clone(),
             connections: Mutex::default(),
             has_login_file: file.is_some(),
             has_tls_files: target.tls().is_some_and(Tls::has_files),
+            has_reconnect: AtomicBool::new(false),
             patience: options.connect_timeout,
             readings: Mutex::default(),
             woken: Condvar::new(),
         });
-        if credentials.has_login_file || credentials.has_tls_files {
+        if credentials.has_login_file || credentials.has_tls_files || times.is_some() {
             let (own, connector) = (credentials.clone(), connector.clone());
-            spawn("portalock-files", move || own.follow(file, &connector)).map_err(|error| {
-                Error::new(Status::Internal, format!("no thread to read changed files: {error}"))
-            })?;
+            spawn("portalock-files", move || own.follow(file, times, &connector)).map_err(
+                |error| {
+                    Error::new(
+                        Status::Internal,
+                        format!("no thread to read changed files: {error}"),
+                    )
+                },
+            )?;
         }
         Ok(credentials)
     }
 
     pub(super) fn connections(&self) -> Vec<Arc<Connection>> {
         lock(&self.connections).iter().filter_map(Weak::upgrade).collect()
+    }
+
+    pub(crate) fn note_lock_with_reconnect(&self) {
+        self.has_reconnect.store(true, Ordering::Relaxed);
     }
 
     /// Tells the thread that reads the files to end, without waiting for it.
@@ -147,9 +162,19 @@ impl Credentials {
         (!readings.is_over).then_some(readings.asked)
     }
 
-    fn follow(&self, mut file: Option<LoginFile>, connector: &Connector) {
+    fn follow(
+        &self,
+        mut file: Option<LoginFile>,
+        mut times: Option<TimesFile>,
+        connector: &Connector,
+    ) {
         let mut logged = [None, None];
         while let Some(number) = self.next_reading() {
+            if let Some(times) = &mut times
+                && self.has_reconnect.load(Ordering::Relaxed)
+            {
+                times.warn_if_changed();
+            }
             let errors = [
                 self.target.tls().and_then(|tls| tls.reload().err()),
                 file.as_mut().and_then(|file| self.read_login(file, connector).err()),

@@ -38,8 +38,7 @@ impl LoginFile {
             }
             target.login().set(Login { password: line.clone(), ..login });
         }
-        let path = std::path::absolute(path).ok().filter(|path| path.is_file());
-        Ok(path.map(|path| Self { path, line, options: options.clone() }))
+        Ok(rereadable(path).map(|path| Self { path, line, options: options.clone() }))
     }
 
     /// Reads the file again, and returns the login if it has changed. The file may be half written, and only the server can
@@ -89,7 +88,12 @@ impl LoginFile {
     }
 }
 
-fn first_line(path: &Path) -> Result<String> {
+/// The absolute path of a file that can be read again. `None` for a pipe.
+pub(super) fn rereadable(path: &Path) -> Option<PathBuf> {
+    std::path::absolute(path).ok().filter(|path| path.is_file())
+}
+
+pub(super) fn first_line(path: &Path) -> Result<String> {
     let mut line = String::new();
     File::open(path)
         .and_then(|file| BufReader::new(file).take(MAX_TEXT_BYTES as u64 + 1).read_line(&mut line))

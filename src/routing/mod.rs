@@ -17,6 +17,7 @@ mod sentinel_poller;
 mod sentinels;
 mod shared_router;
 mod target;
+mod times_file;
 mod url;
 
 pub(crate) use cluster_layout::{Layout, Role, ViewDifference};
@@ -24,4 +25,5 @@ pub(crate) use login_file::LoginFile;
 pub(crate) use sentinels::{SentinelListener, SentinelReport, SentinelState};
 pub(crate) use shared_router::SharedRouter;
 pub(crate) use target::Target;
+pub(crate) use times_file::TimesFile;
 pub use url::normalize_url;

@@ -53,6 +53,7 @@ mod time_limit;
 #[cfg(feature = "tls")]
 mod tls;
 mod trouble;
+mod url_file;
 mod views;
 
 use support::Server;

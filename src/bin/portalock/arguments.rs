@@ -40,7 +40,8 @@ pub struct Server {
     pub url: Option<String>,
     /// Read the server's URL from the first line of this file; - is standard input
     ///
-    /// If the user or the password in the file changes, portalock logs in again and keeps its lock.
+    /// If the user or the password in the file changes, portalock logs in again and keeps its lock. Other
+    /// changes need a restart.
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(conflicts_with = "url")]
     pub url_file: Option<PathBuf>,

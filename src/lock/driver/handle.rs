@@ -78,6 +78,9 @@ impl Handle {
         pool: &Pool,
         events: Arc<EventQueue>,
     ) -> Self {
+        if options.reconnect {
+            pool.credentials().note_lock_with_reconnect();
+        }
         let tally = Arc::new(Tally::new(pool.counters().clone()));
         Self::with_tally(name, options, pool.generation(), events, tally)
     }

@@ -16,6 +16,8 @@ mod server;
 mod spelling;
 mod tls;
 
+use std::time::Duration;
+
 use error::invalid;
 use parameters::{LOGIN, Parameters};
 use scheme::{EXPECTED, Kind, kind_of};
@@ -41,6 +43,29 @@ impl Target {
         mut options: ClientOptions,
     ) -> Result<(Self, ClientOptions)> {
         Ok((parse(&normalize_url(url)?, &mut options)?, options))
+    }
+}
+
+/// The times that a URL sets for locks with `reconnect`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct UrlTimes {
+    pub(super) max_pause: Option<Duration>,
+    /// The least reservation time, or zero.
+    pub(super) least: Duration,
+}
+
+impl UrlTimes {
+    /// Reads only the times. Reading the whole URL would open its TLS files, which may be pipes.
+    pub(super) fn of_url(url: &str) -> Result<Self> {
+        Self::of(&Parameters::take(&normalize_url(url)?, &[])?.1)
+    }
+
+    fn of(parameters: &Parameters) -> Result<Self> {
+        let max_pause = parameters.time_of_pause("max_pause")?;
+        // If the URL has both `reservation_time` and `max_pause`, the longer time counts. A longer `reservation_time` protects
+        // holders whose URL does not have `max_pause` yet.
+        let least = parameters.time_of_pause("reservation_time")?.max(max_pause);
+        Ok(Self { max_pause, least: least.unwrap_or_default() })
     }
 }
 
@@ -85,7 +110,7 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
             "fixed_server is for a single server, and not for sentinels or a cluster",
         ));
     }
-    let max_pause = parameters.time_of_pause("max_pause")?;
+    let UrlTimes { max_pause, least } = UrlTimes::of(&parameters)?;
     if max_pause.is_some() && kind != Kind::Sentinels {
         return Err(invalid(
             "max_pause needs a URL with sentinels, for example redis-sentinel://…",
@@ -108,10 +133,7 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     parameters.set_login(&mut login, kind)?;
     target.login().set(login);
     target.access.is_fixed = is_fixed;
-    // If the URL has both `reservation_time` and `max_pause`, the longer time counts. A longer `reservation_time` protects
-    // holders whose URL does not have `max_pause` yet.
-    let least = parameters.time_of_pause("reservation_time")?.max(max_pause);
-    target.reservation_times.set_least(least.unwrap_or_default());
+    target.reservation_times.set_least(least);
     target.access.reservation_time = target.least_reservation_time();
     Ok(target)
 }
