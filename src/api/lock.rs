@@ -103,6 +103,13 @@ impl Lock {
         let _ = self.core.handle().on_wait.set(Box::new(listener));
     }
 
+    /// For the command: the error that keeps the acquire from using the server, and since when it has had no answer. `None` while
+    /// the acquire waits for members, a period or a pause.
+    #[doc(hidden)]
+    pub fn outage(&self) -> Option<(Error, Instant)> {
+        self.tally().outage()
+    }
+
     /// Ends a hold without asking the server. A hold that is past its deadline may have been lost, so that returns `Timeout`.
     pub(super) fn end_nowait(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;

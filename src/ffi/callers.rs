@@ -100,7 +100,7 @@ pub extern "C" fn pl_lock_cancel_overdue(lock: *mut pl_lock) {
 /// @return any other status is as in `pl_lock_acquire`
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error) -> pl_status {
-    guard(error, || ours(lock)?.lock.tally().outage().map_or(Ok(()), Err))
+    guard(error, || ours(lock)?.lock.tally().outage().map_or(Ok(()), |(cause, _)| Err(cause)))
 }
 
 /// Returns whether a writer waits for this lock, which is held in shared mode. A binding asks this before it lets a

@@ -25,6 +25,7 @@ mod gem;
 mod hold_for_job;
 #[cfg(target_os = "linux")]
 mod killed;
+mod lasting_faults;
 mod look;
 mod loss;
 mod macos;

@@ -6,6 +6,7 @@ mod doctor;
 mod evict;
 mod exit;
 mod failure;
+mod faults;
 mod holders;
 mod leader;
 mod list;

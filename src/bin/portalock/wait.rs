@@ -6,6 +6,7 @@ use portalock::{Backoff, Client, Error, Member, Permits, Shape, Status};
 
 use crate::arguments::Wait;
 use crate::failure::Outcome;
+use crate::faults::Faults;
 use crate::output::{quote, say};
 use crate::{exit, pause};
 
@@ -31,8 +32,10 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     let mut is_silent = false;
     let mut is_paused = false;
     let mut shape = None;
+    let mut faults = Faults::new();
+    let mut failing_since = None;
     loop {
-        let patience = answer_limit(limit, left());
+        let (asked, patience) = (Instant::now(), answer_limit(limit, left()));
         let seen = check(client, &arguments.name, &mut shape, patience).map(|found| {
             // Begin to report a pause only if the lock has members. Without them the lock counts as free, and this wait ends
             // anyway.
@@ -60,8 +63,18 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
             }
             // Give up if the time is over or the error will not pass. If the server has answered before, it may come back.
             Err(error) if is_over || !may_pass(&error, reached_at) => return Err(error.into()),
-            Ok(_) => reached_at = Some(Instant::now()),
-            Err(_) => {}
+            Ok(_) => {
+                reached_at = Some(Instant::now());
+                failing_since = None;
+            }
+            // The server has answered, and only members have not.
+            Err(_) if is_silent => failing_since = None,
+            Err(error) => {
+                let since = *failing_since.get_or_insert(asked);
+                if let Some(message) = faults.check(Some((error, since))) {
+                    say(&message);
+                }
+            }
         }
         let pause = pauses.advance();
         std::thread::sleep(left().map_or(pause, |left| left.min(pause)));

@@ -32,11 +32,16 @@ impl Unanswered {
         self.ended.is_none_or(|ended| now < ended + REMEMBERED_FOR)
     }
 
-    pub(super) fn outage(&self, now: Instant) -> Option<Error> {
+    /// The error that keeps the acquires from using the server, if there is one, and when the span began.
+    pub(super) fn outage(&self, now: Instant) -> Option<(Error, Instant)> {
         if !self.is_recent(now) {
             return None;
         }
         let silence = || Error::new(Status::Unresponsive, "the server does not answer");
-        self.error.clone().or_else(|| (now >= self.since + UNRESPONSIVE_AFTER).then(silence))
+        let error = self
+            .error
+            .clone()
+            .or_else(|| (now >= self.since + UNRESPONSIVE_AFTER).then(silence))?;
+        Some((error, self.since))
     }
 }

@@ -112,8 +112,9 @@ impl Tally {
         }
     }
 
-    /// The error that keeps the object's acquires from using the server at present, if there is one.
-    pub(crate) fn outage(&self) -> Option<Error> {
+    /// The error that keeps the object's acquires from using the server at present, if there is one, and since when they have
+    /// had no answer.
+    pub(crate) fn outage(&self) -> Option<(Error, Instant)> {
         lock(&self.state).unanswered.as_ref()?.outage(Instant::now())
     }
 

@@ -18,6 +18,7 @@ use super::spawn::outer_permits;
 use crate::arguments::Run;
 use crate::default_url::explain;
 use crate::failure::Failure;
+use crate::faults::Faults;
 use crate::news::{self, Inbox, News};
 use crate::obstacles::Wanted;
 use crate::output::{quote, say, span};
@@ -84,6 +85,7 @@ fn acquire(
         arguments,
         standby,
         live,
+        faults: Faults::new(),
         begun,
         was_reached: arguments.campaign,
         signal: None,
@@ -199,6 +201,7 @@ struct Waiting<'a> {
     arguments: &'a Run,
     standby: &'a Standby,
     live: Live<'a>,
+    faults: Faults,
     begun: Instant,
     /// Whether the server has answered since the start. If it never has, a wait without a limit gives up. With `--campaign`
     /// this starts as `true`, so that the run keeps waiting for the server.
@@ -217,7 +220,9 @@ impl Waiting<'_> {
         let mut searches = Searches::new();
         loop {
             searches.poll(self.client, self.arguments);
-            let until = self.live.next_drawing().map_or(searches.next, |at| at.min(searches.next));
+            self.tell_lasting_fault();
+            let due = searches.next.min(self.faults.next);
+            let until = self.live.next_drawing().map_or(due, |at| at.min(due));
             match inbox.next(Some(until)) {
                 Some(News::Acquired(outcome)) => {
                     if let Some(outcome) = self.stop_if_asked(outcome, inbox) {
@@ -367,6 +372,17 @@ impl Waiting<'_> {
         if self.left().is_some() {
             self.live.erase();
             say(&format!("{}; portalock keeps trying", explain(error)));
+            self.faults.note_told();
+        }
+    }
+
+    /// Reports a fault that the ping does not show. For example, the master answers, but too few sentinels name it.
+    fn tell_lasting_fault(&mut self) {
+        if let Some(message) = self.faults.check(self.lock.outage())
+            && self.left().is_some()
+        {
+            self.live.erase();
+            say(&message);
         }
     }
 
