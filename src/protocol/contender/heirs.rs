@@ -1,0 +1,100 @@
+//! On a shared connection, the next request can take over the contender of a request that gives up. That request is its *heir*.
+//!
+//! Under overload, each request reaches the front of its connection's queue just before it gives up. It has no time to join and
+//! ping, so without heirs the lock would lie free, and no reap scan would ever finish.
+//!
+//! An heir gets the place in the queue only if that hardly changes the order. Otherwise it only waits for the answers to the open
+//! ping, and then joins as a newcomer. Exclusion does not depend on any of this: other members see one waiter that stays.
+
+use std::hash::{Hash, Hasher};
+
+use super::inheritance::{Arrived, Heir};
+use super::io::{Output, Phase};
+use super::line::step_of;
+use super::stage::Comeback;
+use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Time};
+
+impl Contender {
+    /// Tells whether `next`, which waits on the same shared connection, can take over when the present request gives up. If not,
+    /// this contender has to leave, and `next` has to join by itself. A grant passes on only if the program has not got it, which
+    /// the caller has to check.
+    pub fn may_leave_to(&self, next: &Self, arrived: Arrived) -> bool {
+        if self.wants != next.wants || self.is_mutant(Mutant::NeverInherit) {
+            return false;
+        }
+        match self.phase() {
+            Phase::Leaving | Phase::Gone => false,
+            Phase::Held => self.may_leave_place(next, arrived) && !self.inheritance.bars(next.id),
+            Phase::Waiting if !self.is_resolved() => true,
+            _ => self.may_leave_place(next, arrived),
+        }
+    }
+
+    /// Goes on waiting for `next`, with its timing. Call this only if [`may_leave_to`](Self::may_leave_to) allows it.
+    pub fn leave_to(&mut self, next: &Self, arrived: Arrived) {
+        let has_place = self.may_leave_place(next, arrived) && !self.inheritance.is_barred();
+        self.inheritance.heir =
+            Some(Heir { id: next.id, ticket: next.ticket(), came_at: arrived.at, has_place });
+        if self.is_resolved() && self.is_mutant(Mutant::HeirChangesId) {
+            self.id = next.id;
+        }
+        self.timing = next.timing;
+        // Further heirs may follow, so the wait has no known end.
+        self.gives_up_at = None;
+        self.line.replace_waiter(self.waiter());
+        self.reported_place = None;
+    }
+
+    /// The place passes on while the requests come in quick succession, and no holder is known. Behind a holder, each request has
+    /// time to join by itself. A try has no place to keep.
+    fn may_leave_place(&self, next: &Self, arrived: Arrived) -> bool {
+        if self.timing.non_blocking || next.timing.non_blocking {
+            return false;
+        }
+        if self.is_mutant(Mutant::InheritAnyPlace) {
+            return true;
+        }
+        let step = step_of(arrived.round_trip);
+        let (gap, age) = self.inheritance.gap_and_age(arrived.at);
+        gap <= step && self.line.may_pass_on(age, step) && !self.roster.has_queue_holder()
+    }
+
+    /// Hashes what decides about heirs, for the explorer. The explorer chooses the arrival of each heir so that no stored time
+    /// matters. Only a contender on a shared connection has heirs.
+    pub(super) fn hash_inheritance<H: Hasher>(&self, hasher: &mut H) {
+        if self.shared_id.is_none() || matches!(self.phase(), Phase::Leaving | Phase::Gone) {
+            return;
+        }
+        (&self.inheritance, self.roster.has_queue_holder()).hash(hasher);
+        self.line.hash_for_heirs(hasher);
+        // Only a writer's first join can lead into the line. Without an heir, the other fields show which join this is.
+        let is_anew = match self.phase() {
+            Phase::BackingOff => self.inheritance.is_first_join(self.number + 1),
+            Phase::Joining => self.number > 0 && self.inheritance.is_first_join(self.number),
+            _ => false,
+        };
+        is_anew.hash(hasher);
+        // A reader cannot pass on its grant until the other readers that hold have left.
+        if self.is_held() && self.wants == Mode::Shared {
+            self.roster.hash(hasher);
+        }
+    }
+
+    /// Records another waiter on the lock channel, which an heir may not be allowed to pass.
+    pub(super) fn note_barrier(&mut self, id: HolderId, shared_id: Option<SharedConnectionId>) {
+        if self.shared_id.is_some() && shared_id.is_none() && id > self.id {
+            self.inheritance.add_barrier(id);
+        }
+    }
+
+    /// Gives up the place and the seat of an earlier request. The heir joins as a newcomer, with its own id and ticket.
+    pub(super) fn start_anew(&mut self, now: Time) {
+        let Some(heir) = self.inheritance.start_anew(self.number + 1) else { return };
+        self.back_off(Comeback::As(heir.id));
+        if self.has_seat() {
+            self.outputs.push_back(Output::DropSeat { confirm: false });
+        }
+        self.line.exit(now, false, &mut self.outputs);
+        self.line.ticket = heir.ticket;
+    }
+}
