@@ -147,6 +147,14 @@ impl Client {
         self.target().default_grace(usual, session_timeout)
     }
 
+    /// For the command: a warning if the URL's `max_pause` leaves a lock with these options a short session timeout.
+    #[doc(hidden)]
+    pub fn short_session(&self, options: &LockOptions) -> Option<String> {
+        let found = self.target().short_session(options)?;
+        let steps = self.target().steps_to_fit(options);
+        Some(format!("{found}, so a planned failover or a restart can end the hold: {steps}"))
+    }
+
     /// Returns the statistics of this client, its clones and its locks, from the making of the client until
     /// now. Sends nothing, and does not block.
     ///

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::finding::{Finding, Severity};
 use super::time_limit::TimeLimit;
 use super::{
-    ask, certificate, cluster, failover, fixed_server, judge, lock, reservations, rights, sentinels,
+    ask, certificate, cluster, failover, fixed_server, judge, lock, reservations, rights,
+    sentinels, watched,
 };
 use crate::api::Client;
 use crate::base::error::{Cause, Error, Result, Status};
@@ -39,8 +40,10 @@ impl Client {
         let examine = |connection: &mut BlockingConnection| {
             let sentinels = failover::hidden_sentinels(connection, self.target())?;
             let objection = fixed_server::objection(connection, self.target(), sentinels)?;
+            let unwatched = watched::of_master(connection, self.target())?;
             let mut findings = examine_one(connection, user, &names, name.is_some())?;
             findings.extend(objection);
+            findings.extend(unwatched);
             findings.extend(failover::of_plain_url(sentinels, self.target()));
             Ok(findings)
         };

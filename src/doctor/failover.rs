@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use super::ask::questions;
 use super::finding::Finding;
+use super::pause::Lengths;
 use super::seen::span;
+use super::watched;
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
 use crate::protocol::{HolderId, Mode, Names, announced_in};
-use crate::redis::resp::{Reply, SENTINELS_CHANNEL};
+use crate::redis::resp::Reply;
 use crate::redis::server::{BlockingConnection, DEMOTED_WITHIN};
 use crate::routing::Target;
 
@@ -29,23 +31,22 @@ pub(super) fn hidden_sentinels(
     if !is_plain(target) {
         return Ok(0);
     }
-    let reply = questions(connection, [&["PUBSUB", "NUMSUB", SENTINELS_CHANNEL][..]])?.remove(0);
-    Ok(match reply.pairs().pop() {
-        Some((_, Reply::Number(count))) => count,
-        _ => 0,
-    })
+    Ok(watched::count(connection)?.unwrap_or(0))
 }
 
-/// Returns the session timeout plus grace of each holder that has a reservation.
+/// Returns the session timeout plus grace of each holder that has a reservation. `None` if the server refuses to tell.
 pub(super) fn times_of_holders(
     connection: &mut BlockingConnection,
     names: &Names,
-) -> Result<Vec<Duration>> {
+) -> Result<Option<Vec<Duration>>> {
     let keys = [Mode::Exclusive, Mode::Shared].map(|mode| names.reservation_key(mode).to_string());
     let asked = keys.each_ref().map(|key| ["HGETALL", key]);
     let answers = questions(connection, asked.iter().map(|words| &words[..]))?;
+    if answers.iter().any(|answer| answer.reason().is_some()) {
+        return Ok(None);
+    }
     let ids = answers.into_iter().flat_map(Reply::pairs).filter_map(|(id, _)| id.text());
-    Ok(ids.filter_map(|id| announced_in(HolderId::parse(&id)?.0)).collect())
+    Ok(Some(ids.filter_map(|id| announced_in(HolderId::parse(&id)?.0)).collect()))
 }
 
 fn plain_url(sentinels: i64) -> String {
@@ -136,12 +137,15 @@ pub(super) fn of_session_within_max_pause(target: &Target, options: &LockOptions
     let options = options.clone().reconnect(true).clone();
     if let Err(error) = target.check_times(&options) {
         let why = "locks with reconnect and these times cannot be made";
-        return Finding::danger(
-            NAME,
-            error.message().to_owned(),
-            why,
-            "leave session_timeout unset",
-        );
+        let fix = match options.session_timeout {
+            Some(_) => "leave session_timeout unset".to_owned(),
+            None => target.steps_to_fit(&options),
+        };
+        return Finding::danger(NAME, error.message().to_owned(), why, &fix);
+    }
+    if let Some(found) = target.short_session(&options) {
+        let why = "even a planned failover or a clean restart can end holds with reconnect";
+        return Finding::warning(NAME, found, why, &target.steps_to_fit(&options));
     }
     let session = target.timeouts(&options).certain_for();
     let mut found = format!("{} fits into max_pause", span(session));
@@ -153,14 +157,27 @@ pub(super) fn of_session_within_max_pause(target: &Target, options: &LockOptions
 }
 
 /// A finding if the URL names too few sentinels for a majority.
-pub(super) fn of_majority(target: &Target) -> Option<Finding> {
-    (target.sentinels().is_some() && !target.counts_majority()).then(|| {
-        Finding::warning(
-            "majority",
+pub(super) fn of_majority(target: &Target, lengths: &Lengths) -> Option<Finding> {
+    const NAME: &str = "majority";
+    target.sentinels()?;
+    if !target.counts_majority() {
+        return Some(Finding::warning(
+            NAME,
             "with this URL, reservations rely on the answer of one sentinel",
             "a sentinel that has just restarted, or stalled, can vouch for a master that was replaced: two clients \
              then hold the lock",
-            "name all sentinels in the URL, and do not use sentinel_majority=ignored",
+            &format!(
+                "name all sentinels in the URL, and do not use sentinel_majority=ignored; {}",
+                lengths.precaution()
+            ),
+        ));
+    }
+    target.lists_too_few().then(|| {
+        Finding::warning(
+            NAME,
+            "max_pause needs a majority of the sentinels, and the URL names none to spare",
+            "if one of the named sentinels fails, locks with reconnect are lost and cannot be acquired",
+            "name all sentinels in the URL",
         )
     })
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::finding::Finding;
+use super::long_holder;
 use super::time_limit::TimeLimit;
 use crate::api::Client;
 use crate::observe::{Member, Outlook, Silence, View};
@@ -11,13 +12,13 @@ const SUBJECT: &str = "lock";
 /// How long the other clients have to answer after one has been found silent.
 const AFTER_SILENCE: Duration = Duration::from_secs(1);
 
-/// Returns a finding about the named lock, and its known members. An error gives no finding, because the checks of the server
+/// Returns the findings about the named lock, and its known members. An error gives no finding, because the checks of the server
 /// and of the rights report its cause.
 pub(super) fn examine(
     client: &Client,
     name: &str,
     limit: &TimeLimit,
-) -> (Option<Finding>, Vec<Member>) {
+) -> (Vec<Finding>, Vec<Member>) {
     let half = || limit.left() / 2;
     let silence = client.silence(name, None, half());
     if silence.is_ok() {
@@ -30,7 +31,10 @@ pub(super) fn examine(
     if view.is_some() {
         limit.note_answer(Instant::now());
     }
-    (judge(&silence, view.as_ref()), view.map(|view| view.known.members).unwrap_or_default())
+    let mut findings = Vec::from_iter(judge(&silence, view.as_ref()));
+    let members = view.map(|view| view.known.members).unwrap_or_default();
+    findings.extend(long_holder::examine(client, name, &members, half()));
+    (findings, members)
 }
 
 fn judge(silence: &Silence, view: Option<&View>) -> Option<Finding> {

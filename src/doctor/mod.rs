@@ -13,7 +13,9 @@ mod finding;
 mod fixed_server;
 mod judge;
 mod lock;
+mod long_holder;
 mod pause;
+mod replicas;
 mod reservations;
 mod rights;
 mod scripts;
@@ -22,6 +24,7 @@ mod sentinels;
 mod settings;
 mod time_limit;
 mod trial;
+mod watched;
 
 pub use finding::{Finding, Severity};
 pub use time_limit::TimeLimit;

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use super::finding::Finding;
+use super::replicas::Replicas;
 use super::seen::span;
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
@@ -50,6 +51,12 @@ impl Lengths {
         let of_command = length(options.clone().least_session_timeout(OF_COMMAND).grace(grace)?);
         Ok(Self { own: length(&mut options.clone()), of_command, is_extended })
     }
+
+    /// What has to go with each advice that shortens the pause. Holders that still run with the old URL need the old pause.
+    pub(super) fn precaution(&self) -> String {
+        let seconds = self.own.max(self.of_command).as_millis().div_ceil(1_000);
+        format!("until all clients have restarted with it, also set reservation_time={seconds}")
+    }
 }
 
 /// Says how long the pause after the next failover will be, and what would shorten it.
@@ -74,6 +81,9 @@ pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
         "reservation_time in the URL asks for that".to_owned()
     } else if remedies.is_empty() {
         "it grows with session_timeout and grace".to_owned()
+    } else if lengths.is_extended || (target.sentinels().is_some() && !target.counts_majority()) {
+        // These remedies change the URL. Running holders follow a changed setting of the servers, but not a changed URL.
+        format!("to shorten it, {}; {}", remedies.join(", and "), lengths.precaution())
     } else {
         format!("to shorten it, {}", remedies.join(", and "))
     };
@@ -85,17 +95,22 @@ pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
     Finding::fine("next failover", found)
 }
 
-/// Suggests `max_pause` if that would at least halve the pause.
-pub(super) fn offer_of_max_pause(target: &Target, lengths: &Lengths) -> Option<Finding> {
+/// Suggests `max_pause` if that would at least halve the pause, and holds would still outlast a planned failover.
+pub(super) fn offer_of_max_pause(
+    target: &Target,
+    lengths: &Lengths,
+    replicas: &Replicas,
+) -> Option<Finding> {
     let helps = target.sentinels().is_some()
         && target.max_pause().is_none()
+        && !replicas.are_needed
         && lengths.own >= 2 * SUGGESTED_MAX_PAUSE;
     helps.then(|| {
         let found = format!(
             "max_pause={} in a URL with all sentinels would shorten the pause and the wait after a holder's crash to that many \
-             seconds, but a master's crash could then end holds; until all clients have it, also set reservation_time={}",
+             seconds, but a master's crash could then end holds; {}",
             SUGGESTED_MAX_PAUSE.as_secs(),
-            lengths.own.max(lengths.of_command).as_millis().div_ceil(1_000)
+            lengths.precaution()
         );
         Finding::fine("max_pause", found)
     })

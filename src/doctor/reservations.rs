@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use super::ask::{config, info_fields, memory, questions};
+use super::ask::{config, memory, questions};
 use super::eviction::{FIX, Policy};
 use super::finding::Finding;
+use super::replicas::Replicas;
 use super::rights::Permission;
-use super::seen::{Reading, number};
+use super::seen::Reading;
 use super::time_limit::TimeLimit;
 use super::{failover, fixed_server, pause, scripts};
 use crate::api::Client;
@@ -79,7 +80,7 @@ impl Client {
     ) -> Result<Vec<Finding>> {
         let (named, name) = (name.is_some(), name.unwrap_or("portalock-doctor"));
         let (names, target) = (self.names_of(name)?, self.target());
-        let (mut findings, has_rights, holders, sentinels) =
+        let (mut findings, has_rights, holders, sentinels, replicas) =
             limit.converse(self, names.slot(), |connection| {
                 let missing =
                     missing_rules(connection, &names, named, &[&NEEDED[..], &TO_SEE].concat())?;
@@ -87,8 +88,9 @@ impl Client {
                 let policy = Policy::of(&config, &memory);
                 let mut findings =
                     vec![of_rights(&missing), of_settings(&config, policy, names.slot().is_some())];
-                findings.extend(of_replicas(connection, &config)?);
-                let holders = failover::times_of_holders(connection, &names)?;
+                let replicas = Replicas::ask(connection, &config)?;
+                findings.extend(replicas.of_spare());
+                let holders = failover::times_of_holders(connection, &names)?.unwrap_or_default();
                 let sentinels = failover::hidden_sentinels(connection, target)?;
                 findings
                     .extend(failover::of_reservation_time(sentinels, target, options, &holders));
@@ -98,7 +100,7 @@ impl Client {
                 if missing.is_empty() {
                     findings.extend(fixed_server::offer(connection, target, sentinels)?);
                 }
-                Ok((findings, missing.is_empty(), holders, sentinels))
+                Ok((findings, missing.is_empty(), holders, sentinels, replicas))
             })?;
         // Run the scripts only if the user has all rights. Otherwise they could fail halfway, and leave a key behind.
         if has_rights {
@@ -112,11 +114,12 @@ impl Client {
                 Some(_) => failover::of_session_within_max_pause(target, options),
                 None => failover::of_session(target, options, &holders),
             });
-            findings.extend(failover::of_majority(target));
         }
         let lengths = pause::Lengths::new(target, options, sentinels)?;
+        findings.extend(failover::of_majority(target, &lengths));
+        findings.extend(replicas.of_max_pause(target));
         findings.push(pause::of_next_failover(target, &lengths));
-        findings.extend(pause::offer_of_max_pause(target, &lengths));
+        findings.extend(pause::offer_of_max_pause(target, &lengths, &replicas));
         // The errors of the two questions about the pause are ignored. If the server cannot be used, another finding says so.
         if has_rights {
             let ask = |connection: &mut BlockingConnection| {
@@ -211,23 +214,4 @@ fn of_settings(config: &Reading, policy: Option<Policy>, in_cluster: bool) -> Fi
         (None, Err(words)) => Finding::unclear(NAME, unread(words), why, FIX),
         _ => Finding::fine(NAME, "the server does not evict keys"),
     }
-}
-
-/// A finding if the master would refuse writes as soon as one replica is down.
-fn of_replicas(connection: &mut BlockingConnection, config: &Reading) -> Result<Option<Finding>> {
-    const NAME: &str = "min-replicas-to-write";
-    let Some(least @ 1..) = config.as_ref().ok().and_then(|config| number(config, NAME)) else {
-        return Ok(None);
-    };
-    let info = questions(connection, [&["INFO", "replication"][..]])?.remove(0).text();
-    let replicas = number(&info_fields(&info.unwrap_or_default()), "connected_slaves");
-    Ok(replicas.is_none_or(|replicas| replicas <= least).then(|| {
-        Finding::warning(
-            NAME,
-            format!("{least}, and the master has no replica to spare"),
-            "while a replica is down, as after each failover, the master renews no reservation: holds with reconnect \
-             end after their session timeout",
-            "CONFIG SET min-replicas-to-write 0, or add a replica",
-        )
-    }))
 }

@@ -32,12 +32,19 @@ fn availability(reports: &[SentinelReport]) -> Finding {
     }
     if !bad.is_empty() {
         let found = format!("{found}; {}", list(&bad));
+        // Removing a sentinel that the others still count would leave the URL with too few for a majority.
+        let fix = if known.is_some_and(|known| known <= present as u64) {
+            "start the missing sentinel, or remove it from the URL"
+        } else {
+            "start the missing sentinel; if it is retired, run SENTINEL RESET on the others, and list all that remain in \
+             the URL"
+        };
         return Finding::warning(
             "sentinels",
             found,
             "without a majority of the sentinels, clients trust no master; each missing one also delays new clients by \
              half a second",
-            "start the missing sentinel, or remove it from the URL",
+            fix,
         );
     }
     if known.is_some_and(|known| known < MIN_SENTINELS) {

@@ -12,6 +12,7 @@ mod cluster_layout;
 mod driver;
 mod login_file;
 mod master_report;
+mod pause_limit;
 pub(crate) mod router;
 mod sentinel_poller;
 mod sentinels;
@@ -22,6 +23,7 @@ mod url;
 
 pub(crate) use cluster_layout::{Layout, Role, ViewDifference};
 pub(crate) use login_file::LoginFile;
+pub(crate) use pause_limit::pause_for;
 pub(crate) use sentinels::{SentinelListener, SentinelReport, SentinelState};
 pub(crate) use shared_router::SharedRouter;
 pub(crate) use target::Target;

@@ -250,14 +250,8 @@ impl Target {
     }
 
     /// The URL's `max_pause`, if it applies to this lock. Locks without `reconnect` have no pause.
-    fn max_pause_of(&self, options: &LockOptions) -> Option<MaxPause> {
+    pub(super) fn max_pause_of(&self, options: &LockOptions) -> Option<MaxPause> {
         self.max_pause().filter(|_| options.reconnect)
-    }
-
-    /// Fails if the times of a lock do not fit into `max_pause`.
-    pub(crate) fn check_times(&self, options: &LockOptions) -> Result<()> {
-        self.max_pause_of(options)
-            .map_or(Ok(()), |pause| pause.check(timeouts_within(pause, options)))
     }
 
     /// The default grace of the `portalock` command: `usual`, or less if that does not fit into the URL's `max_pause`.
@@ -341,6 +335,11 @@ impl Target {
     /// vouch for the known master. If not, the caller has to ask for a [`route`](Self::route).
     pub(crate) fn knows_overlap(&self) -> bool {
         self.is_direct() || self.router.lock().allows_reservations(Instant::now())
+    }
+
+    /// Whether the URL omits so many sentinels that one failure would leave no majority among the listed ones.
+    pub(crate) fn lists_too_few(&self) -> bool {
+        self.router.sentinels(|routes| routes.votes.lists_too_few()) == Some(true)
     }
 
     /// Whether reservations need a majority of the sentinels.

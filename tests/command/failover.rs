@@ -53,11 +53,13 @@ fn assert_advice(url: &str, name: &str, seconds: &str) {
     }
 }
 
-/// All names begin with `stem`, and are at the master that `fail` takes away.
-fn assert_kept(url: &str, stem: &str, fail: impl FnOnce()) {
+/// All names begin with `stem`, and are at the master that `fail` takes away. Some holds have the advised session of `seconds`.
+fn assert_kept(url: &str, stem: &str, seconds: u64, fail: impl FnOnce()) {
     let mut options = LockOptions::new();
     options.reconnect(true).fencing(true);
-    let holds = Hold::all(url, stem, &options);
+    let mut holds = Hold::all(url, stem, &options);
+    options.session_timeout(std::time::Duration::from_secs(seconds)).unwrap();
+    holds.extend(Hold::all(url, &format!("{stem}-advised"), &options));
     let name = format!("{stem}-command");
     let mut running = portalock(url)
         .args(&["run", "--reconnect", &name, "-c", "echo in; exec sleep 600"])
@@ -83,7 +85,7 @@ fn holds_outlast_a_dead_master_under_sentinels() {
     settle(&estate.servers[0]);
     let url = estate.url();
     assert_advice(&url, "short", "19");
-    assert_kept(&url, "jobs", || estate.servers[0].kill());
+    assert_kept(&url, "jobs", 19, || estate.servers[0].kill());
 }
 
 #[test]
@@ -96,7 +98,7 @@ fn holds_outlast_a_frozen_master_in_a_cluster() {
     settle_cluster(&cluster);
     let stem = format!("{{{}}}", cluster.name_at(0, "jobs"));
     assert_advice(&cluster.url(), &format!("{stem}-short"), "24");
-    assert_kept(&cluster.url(), &stem, || cluster.nodes[0].stop());
+    assert_kept(&cluster.url(), &stem, 24, || cluster.nodes[0].stop());
 }
 
 #[test]
@@ -129,7 +131,7 @@ fn the_default_grace_fits_into_max_pause_and_one_that_is_set_has_to() {
     settle(&estate.servers[0]);
     let url = format!("{}?max_pause=15", estate.url());
     let refused = portalock(&url).args(&["run", "--reconnect", "--grace=20", "job", "true"]).run();
-    assert!(refused.code() == 64 && refused.err.contains("set max_pause=24 "), "{}", refused.err);
+    assert!(refused.code() == 64 && refused.err.contains("set max_pause=28 "), "{}", refused.err);
 
     let job = ["run", "--reconnect", "job", "-c", "echo in; exec sleep 600"];
     let running = portalock(&url).args(&job).start();

@@ -8,6 +8,7 @@
 mod support;
 
 mod acl;
+mod advice;
 mod attempts;
 mod blocked;
 mod campaign;

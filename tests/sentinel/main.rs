@@ -7,6 +7,7 @@
 #[macro_use]
 mod support;
 
+mod advice;
 mod c;
 mod cut_off;
 mod exclusion;

@@ -58,14 +58,25 @@ fn times_that_do_not_fit_are_refused_with_the_number_to_set() {
     let ten = Duration::from_secs(10);
     let long_session = reconnecting().session_timeout(ten).unwrap().clone();
     let long_grace = reconnecting().grace(ten).unwrap().clone();
-    for (mut options, enough) in [(reconnecting(), 5), (long_session, 14), (long_grace, 14)] {
-        for error in errors(enough - 1, &options).map(Option::unwrap) {
+    for (mut options, too_short, enough) in
+        [(reconnecting(), 4, 8), (long_session, 13, 14), (long_grace, 13, 17)]
+    {
+        for error in errors(too_short, &options).map(Option::unwrap) {
             assert_eq!(error.status(), Status::Invalid);
             assert!(error.message().contains(&format!("set max_pause={enough} ")), "{error}");
         }
+        assert!(errors(too_short + 1, &options).iter().all(Option::is_none));
         assert!(errors(enough, &options).iter().all(Option::is_none));
         assert!(errors(1, options.reconnect(false)).iter().all(Option::is_none));
     }
+}
+
+#[test]
+fn the_advice_does_not_lower_a_reservation_time() {
+    let url =
+        format!("redis-sentinel://127.0.0.1:{}/m?max_pause=4&reservation_time=95", closed_port());
+    let error = client(&url).lock("a", reconnecting()).err().unwrap();
+    assert!(error.message().contains("with reservation_time=95 "), "{error}");
 }
 
 #[test]
@@ -94,6 +105,12 @@ fn the_doctor_suggests_max_pause_and_states_its_price() {
     says("?max_pause=8", "next failover", "for 8.0 s, and for 8.0 s to portalock run");
     says("?max_pause=8", "session_timeout", "a master's crash may end holds");
     assert_eq!(finding("?max_pause=8", &LockOptions::new(), "max_pause"), None);
+    for (query, severity) in
+        [("?max_pause=4", Severity::Danger), ("?max_pause=7", Severity::Warning)]
+    {
+        let short = finding(query, &LockOptions::new(), "session_timeout").unwrap();
+        assert!(short.severity == severity && short.fix.contains("set max_pause=8 "), "{short:?}");
+    }
     let long = LockOptions::new().session_timeout(LONG).unwrap().clone();
     assert_eq!(
         finding("?max_pause=8", &long, "session_timeout").unwrap().severity,

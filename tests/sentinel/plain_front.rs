@@ -11,7 +11,7 @@ use crate::support::locks::{client, problems};
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::holds::{Hold, patient};
 use crate::support::reconnect::{options, settle, settled};
-use crate::support::sentinel::{Estate, MASTER};
+use crate::support::sentinel::{Estate, MASTER, advised};
 use crate::support::{Server, wait_until};
 
 /// Returns a URL that leads each new connection to the port in `behind`.
@@ -41,8 +41,7 @@ fn with_the_parameter_that_the_doctor_names_two_never_hold_in_a_failover() {
         let [danger] =
             problems_of_reconnect(&format!("{url}?reservation_time=1")).try_into().unwrap();
         assert_eq!(danger.severity, Severity::Danger);
-        let parameter = danger.fix.split(' ').find(|word| word.starts_with("reservation_time="));
-        format!("{url}?{}", parameter.unwrap())
+        format!("{url}?{}", advised(&danger.fix, "reservation_time"))
     });
 }
 
@@ -88,7 +87,7 @@ fn the_doctor_says_what_the_next_failover_costs_and_what_shortens_it() {
     let estate = Estate::start();
     let says = |url: &str, time: &str, advice: &str| {
         let found = next_failover(url);
-        assert!(found.contains(time) && found.ends_with(advice), "{found}");
+        assert!(found.contains(time) && found.contains(advice), "{found}");
     };
     let set_down_after = |millis| {
         for sentinel in &estate.sentinels {
@@ -98,7 +97,7 @@ fn the_doctor_says_what_the_next_failover_costs_and_what_shortens_it() {
         }
     };
     set_down_after("60000");
-    says(&estate.url_of(&[0]), "151.1 s", "to 5000, and name all sentinels in the URL");
+    says(&estate.url_of(&[0]), "151.1 s", "to 5000, and name all sentinels in the URL; until all");
     says(&estate.url(), "88.8 s", "set down-after-milliseconds to 5000");
     set_down_after("5000");
     says(&estate.url(), "14.3 s", "session_timeout and grace");

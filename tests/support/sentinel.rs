@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -151,6 +152,30 @@ impl Drop for Sentinel {
     }
 }
 
+/// The default values of a Helm chart.
+pub struct Chart {
+    servers: &'static [(&'static str, &'static str)],
+    sentinels: [(&'static str, u32); 3],
+}
+
+pub const REDIS_HA: Chart = Chart {
+    servers: &[("min-replicas-to-write", "1"), ("min-replicas-max-lag", "5")],
+    sentinels: [
+        ("down-after-milliseconds", 10_000),
+        ("failover-timeout", 180_000),
+        ("parallel-syncs", 5),
+    ],
+};
+
+pub const BITNAMI: Chart = Chart {
+    servers: &[],
+    sentinels: [
+        ("down-after-milliseconds", 60_000),
+        ("failover-timeout", 180_000),
+        ("parallel-syncs", 1),
+    ],
+};
+
 /// All servers and sentinels.
 pub struct Estate {
     /// First the master, then the replicas.
@@ -170,18 +195,50 @@ impl Estate {
     /// Does the same as [`start`](Self::start), with additional settings for the servers, and lines
     /// for the sentinels.
     pub fn with(settings: &[(&str, &str)], lines: &str) -> Self {
-        Self::build(settings, lines, "127.0.0.1", None)
+        Self::build(settings, lines, "127.0.0.1", None, 1)
+    }
+
+    /// Starts three servers and three sentinels with the values of a chart, and with Redis's default delay before a full
+    /// synchronisation. A failover promotes the first replica.
+    pub fn of_chart(chart: &Chart) -> Self {
+        let lines =
+            chart.sentinels.map(|(name, value)| format!("sentinel {name} {MASTER} {value}\n"));
+        let estate = Self::build(chart.servers, &lines.concat(), "127.0.0.1", None, 2);
+        // The delay is set only now, so that the first synchronisation does not wait for it.
+        for server in &estate.servers {
+            server.run::<()>(&["CONFIG", "SET", "repl-diskless-sync-delay", "5"]);
+        }
+        assert!(
+            wait_until(LONG, || accepts_writes(&estate.servers[0])),
+            "the master refuses writes"
+        );
+        estate
+    }
+
+    /// Writes to the first master until the result is dropped. In a planned failover, the other replica then gets ahead of the
+    /// promoted one, and needs a full synchronisation.
+    pub fn start_application(&self) -> Sender<()> {
+        let (running, stopped) = channel();
+        let mut connection = self.servers[0].connection();
+        std::thread::spawn(move || {
+            while stopped.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout)
+            {
+                // The write fails once the server is demoted.
+                let _ = redis::cmd("INCR").arg("orders").exec(&mut connection);
+            }
+        });
+        running
     }
 
     /// Does the same as [`with`](Self::with), and the sentinels know the servers as `localhost`.
     pub fn with_host_names(lines: &str) -> Self {
-        Self::build(&[], lines, "localhost", None)
+        Self::build(&[], lines, "localhost", None, 1)
     }
 
     /// Does the same as [`start`](Self::start), with TLS between the servers and to clients. The
     /// servers have the host name of their certificates.
     pub fn secure(authority: &Authority) -> Self {
-        Self::build(&[], "", authority.host, Some(authority))
+        Self::build(&[], "", authority.host, Some(authority), 1)
     }
 
     fn build(
@@ -189,6 +246,7 @@ impl Estate {
         lines: &str,
         host: &'static str,
         authority: Option<&Authority>,
+        replicas: usize,
     ) -> Self {
         let tls = || authority.map(Authority::settings_among_others).unwrap_or_default();
         let settings = [&QUICK[..], &[("replica-announce-ip", host)], settings].concat();
@@ -197,18 +255,26 @@ impl Estate {
         };
         let master = server(&[]);
         let port = master.open_port().to_string();
-        let replica = server(&[("replicaof", &format!("{host} {port}"))]);
+        let mut servers = vec![master];
+        for rank in 0..replicas {
+            let priority = (100 + rank).to_string();
+            servers.push(server(&[
+                ("replicaof", &format!("{host} {port}")),
+                ("replica-priority", &priority),
+            ]));
+        }
         let password = settings.iter().find(|(key, _)| *key == "requirepass");
         let auth = password.map(|(_, pw)| format!("sentinel auth-pass {MASTER} {pw}\n"));
         let lines = auth.unwrap_or_default() + lines;
         let named = host.parse::<std::net::IpAddr>().is_err();
         let names = if named { NAMES } else { "" };
         let lines = format!("{names}{}{lines}\n", watched(host, &port));
-        await_replication(&replica);
+        for replica in &servers[1..] {
+            await_replication(replica);
+        }
         let sentinels = (0..3).map(|_| Sentinel::launch(&lines, tls, None));
         let scheme = if authority.is_some() { "rediss-sentinel" } else { "redis-sentinel" };
-        Self { servers: vec![master, replica], sentinels: sentinels.collect(), scheme, host }
-            .ready()
+        Self { servers, sentinels: sentinels.collect(), scheme, host }.ready()
     }
 
     /// Does the same as [`start`](Self::start), with the master and the first sentinel at the near end of a cable, and
@@ -232,7 +298,8 @@ impl Estate {
     }
 
     fn ready(self) -> Self {
-        let ready = || self.sentinels.iter().all(|sentinel| sentinel.is_ready(2, 1));
+        let ready =
+            || self.sentinels.iter().all(|sentinel| sentinel.is_ready(2, self.servers.len() - 1));
         assert!(wait_until(LONG, ready), "the sentinels do not find each other");
         self
     }
@@ -304,6 +371,16 @@ impl Estate {
 /// The settings with which a replica follows soon.
 const QUICK: [(&str, &str); 2] =
     [("repl-diskless-sync-delay", "0"), ("repl-ping-replica-period", "1")];
+
+pub fn accepts_writes(server: &Server) -> bool {
+    redis::cmd("INCR").arg("probes").exec(&mut server.connection()).is_ok()
+}
+
+/// Returns the first parameter with this name in a piece of advice, as it goes into a URL: `NAME=NUMBER`.
+pub fn advised<'a>(advice: &'a str, name: &str) -> &'a str {
+    let mut words = advice.split([' ', ',', ';', ':', '\n']);
+    words.find(|word| word.starts_with(&format!("{name}="))).expect(advice)
+}
 
 fn await_replication(replica: &Server) {
     let follows =

@@ -6,9 +6,8 @@
 use std::time::Duration;
 
 use super::votes::VOUCHES_FOR;
-use crate::base::error::{Error, Result, Status};
 use crate::base::options::{GRACE, SESSION_TIMEOUT};
-use crate::protocol::{HoldTimeouts, Mutant, Mutation, drift_in};
+use crate::protocol::{Mutant, Mutation, drift_in};
 
 /// The lower limit for a session timeout that is derived from `max_pause`. With less, every short stall would end holds, although
 /// the program has not asked for so short a timeout.
@@ -45,7 +44,7 @@ impl MaxPause {
     }
 
     /// The longest session timeout that fits into the pause together with this grace. If none fits, the result fails
-    /// [`check`](Self::check).
+    /// [`fits`](Self::fits).
     pub fn default_session(self, grace: Duration) -> Duration {
         self.room().saturating_sub(grace).max(LEAST_DEFAULT_SESSION)
     }
@@ -58,32 +57,25 @@ impl MaxPause {
         self.room().saturating_sub(session).max(GRACE).min(usual)
     }
 
-    /// Fails if a holder with these times could outlast the pause.
-    pub(crate) fn check(self, timeouts: HoldTimeouts) -> Result<()> {
-        let fits = |pause: Self| timeouts.reap_after() <= pause.room();
-        if fits(self) {
-            return Ok(());
+    /// Whether the pause covers a holder whose session timeout and grace add up to `times`.
+    pub(crate) fn fits(self, times: Duration) -> bool {
+        times <= self.room()
+    }
+
+    /// The shortest `max_pause` in whole seconds that [`fits`](Self::fits) these times.
+    pub(crate) fn least_for(times: Duration) -> Duration {
+        let mut span = Duration::from_secs(times.as_secs());
+        while !Self::new(span, Mutation::default()).fits(times) {
+            span += Duration::from_secs(1);
         }
-        let mut enough = timeouts.reap_after().as_secs();
-        while !fits(Self { span: Duration::from_secs(enough), ..self }) {
-            enough += 1;
-        }
-        let session = timeouts.certain_for();
-        let text = format!(
-            "a session_timeout of {} s and a grace of {} s do not fit into max_pause={}: shorten them, or set \
-             max_pause={enough} in the URL of all clients",
-            session.as_secs_f64(),
-            (timeouts.reap_after() - session).as_secs_f64(),
-            self.span.as_secs_f64()
-        );
-        Err(Error::new(Status::Invalid, text))
+        span
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::{announced_in, reservation_life};
+    use crate::protocol::{HoldTimeouts, announced_in, reservation_life};
 
     fn of_seconds(seconds: u64) -> MaxPause {
         MaxPause::new(Duration::from_secs(seconds), Mutation::default())
@@ -93,7 +85,7 @@ mod tests {
     fn the_default_session_fills_the_pause_and_is_announced_exactly() {
         for pause in (5..2_000).chain([86_400, 31_622_400]).map(of_seconds) {
             let timeouts = HoldTimeouts::session(pause.default_session(GRACE), GRACE);
-            pause.check(timeouts).unwrap();
+            assert!(pause.fits(timeouts.reap_after()), "{pause:?}");
             let life = reservation_life(timeouts, VOUCHES_FOR);
             assert!((pause.span * 99 / 100..=pause.span).contains(&life), "{pause:?}: {life:?}");
             assert_eq!(announced_in(timeouts.announce_in(0)), Some(timeouts.reap_after()));

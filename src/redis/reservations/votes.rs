@@ -121,6 +121,18 @@ impl SentinelVotes {
     /// it, or if the URL omits some sentinels and lists so few that one failure would leave no majority. After
     /// `insist_on_majority` the result is never `None`.
     pub(crate) fn majority(&self) -> Option<usize> {
+        let (needed, has_enough) = self.needed();
+        (self.insists_on_majority || has_enough && !self.accepts_minority).then_some(needed)
+    }
+
+    /// Whether the URL omits some sentinels, and lists so few that one failure would leave no majority.
+    pub(crate) fn lists_too_few(&self) -> bool {
+        let (_, has_enough) = self.needed();
+        !has_enough
+    }
+
+    /// How many sentinels are a majority, and whether the URL lists all of them or at least one more than that.
+    fn needed(&self) -> (usize, bool) {
         let named = self.distinct().len() + self.unheard();
         let told = self.votes.iter().chain([&self.believed]).flatten();
         let told = told.filter_map(|vote| vote.sentinels).max().unwrap_or(named);
@@ -134,13 +146,7 @@ impl SentinelVotes {
             all = told.max(named.min(3));
         }
         let needed = if self.mutation.is(Mutant::OneSentinelVouches) { 1 } else { all / 2 + 1 };
-        let has_enough = named >= all || named > needed;
-        (self.insists_on_majority || has_enough && !self.accepts_minority).then_some(needed)
-    }
-
-    /// Whether a majority is needed, but the URL lists too few sentinels ever to form one.
-    pub(crate) fn is_majority_unlisted(&self) -> bool {
-        self.majority().is_some_and(|needed| self.distinct().len() + self.unheard() < needed)
+        (needed, named >= all || named > needed)
     }
 
     /// The lowest `down-after-milliseconds` in a recent answer. A holder has to go by the lowest: a new client may ask only that

@@ -148,11 +148,12 @@ impl SentinelRoutes {
         }
         let mut text =
             format!("no majority of the sentinels names {} as {}", self.whereabouts(), self.label);
-        if self.votes.is_majority_unlisted() {
+        if self.counts_majority() && self.votes.lists_too_few() {
             text += "; max_pause needs one, so list all sentinels in the URL";
         } else if let unheard @ 1.. = self.votes.unheard() {
             text += &format!(
-                "; {unheard} of the URL's addresses do not answer, and each counts: remove those that are out of use"
+                "; {unheard} of the URL's addresses do not answer, and each counts: remove those that are out of use, \
+                 and list all sentinels in the URL"
             );
         }
         Err(Error::new(Status::Unreachable, text))

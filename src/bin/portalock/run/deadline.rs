@@ -1,10 +1,12 @@
 //! The time by which a job has to end after a loss, because another client may then get the lock and start its own job.
 
+use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Lock};
+use portalock::{Client, Lock, LockOptions};
 
 use crate::arguments::Run;
+use crate::output::say;
 
 /// The session timeout, unless the user sets one, or a failover needs more.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,6 +26,15 @@ pub fn grace(client: &Client, arguments: &Run) -> Duration {
         Some(grace) => grace,
         None if arguments.reconnect => client.default_grace(GRACE, arguments.session_timeout),
         None => GRACE,
+    }
+}
+
+/// Warns if `max_pause` leaves a short session timeout. A plain run stays silent, because cron would mail the warning each time.
+pub fn warn_of_short_session(client: &Client, options: &LockOptions, arguments: &Run) {
+    if (arguments.verbose || arguments.campaign || stderr().is_terminal())
+        && let Some(warning) = client.short_session(options)
+    {
+        say(&warning);
     }
 }
 

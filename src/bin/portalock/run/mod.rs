@@ -82,6 +82,7 @@ fn run_terms(
     arguments: &Run,
 ) -> Outcome {
     let mut lock = Arc::new(lock_of(client, arguments)?);
+    deadline::warn_of_short_session(client, &options(client, arguments)?, arguments);
     loop {
         match run_once(client, &guard, &lock, inbox, arguments)? {
             End::Status(code) => return Ok(code),
