@@ -1,6 +1,15 @@
 package portalock
 
-// #include <portalock.h>
+/*
+#include <portalock.h>
+
+// Libraries before 0.8.0 lack this function. It only changes statistics, so the package works without it.
+__attribute__((weak)) void pl_lock_count_deadline(struct pl_lock *lock, int64_t left_us);
+
+static void count_deadline(pl_lock *lock, int64_t left_us) {
+	if (pl_lock_count_deadline) pl_lock_count_deadline(lock, left_us);
+}
+*/
 import "C"
 
 import (
@@ -37,7 +46,7 @@ func (t tally) endsAtOnce(status Status) {
 // be earlier than that of the context.
 func (t tally) expects(deadline time.Time) {
 	if !deadline.IsZero() {
-		C.pl_lock_count_deadline(t.handle, C.int64_t(time.Until(deadline).Microseconds()))
+		C.count_deadline(t.handle, C.int64_t(time.Until(deadline).Microseconds()))
 	}
 }
 

@@ -61,7 +61,10 @@ fn go_refuses_only_a_library_that_lacks_its_functions() {
     let dir = TempDir::new().unwrap();
     let program = dir.path().join("program");
     build("tests/install/go", ".", &program);
-    let needed = needed_by(&output(Command::new("nm").arg("-Du").arg(&program)));
+    let symbols = output(Command::new("nm").arg("-Du").arg(&program));
+    // A weak symbol, which nm marks with `w`, may be missing.
+    let required: Vec<_> = symbols.lines().filter(|line| line.contains(" U ")).collect();
+    let needed = needed_by(&required.join("\n"));
     assert_only_older_ones_are_refused(needed, || Command::new(&program));
 }
 
