@@ -11,5 +11,7 @@ mod manual;
 mod markdown;
 mod names;
 mod run;
+#[cfg(feature = "command")]
+mod shell;
 mod statuses;
 mod words;

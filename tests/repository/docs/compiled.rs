@@ -1,4 +1,4 @@
-//! C, C++, Go and Rust. Whole programs are built with the library and run. Fragments are compiled.
+//! C, C++, Go and Rust. Each block is built with the library and run. A fragment first becomes a whole program.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -13,15 +13,21 @@ use crate::support::go::{command as go, home};
 use crate::support::program::{Program, library, root};
 
 /// Panics if no page shows a program in this language. Otherwise the test would check nothing.
-fn programs<'a>(blocks: &'a [Block], main: &'a str) -> impl Iterator<Item = &'a Block> {
+fn blocks_with_a_program(language: &str, main: &str) -> Vec<Block> {
+    let blocks = blocks(language);
     assert!(blocks.iter().any(|block| block.body.contains(main)), "no page shows a program");
-    blocks.iter().filter(move |block| block.body.contains(main) && !block.is_not_run())
+    blocks
 }
 
 fn write(dir: &Path, name: &str, text: &str) -> PathBuf {
     let path = dir.join(name);
     std::fs::write(&path, text).unwrap();
     path
+}
+
+/// Puts the statements of a fragment into a frame: a program that makes the names which they use, and fails if they fail.
+fn fill(frame: &str, server: &Server, statements: &str) -> String {
+    frame.replace("@URL@", &server.tcp_url()).replace("@STATEMENTS@", statements)
 }
 
 // --- C and C++ ------------------------------------------------------------------------------------
@@ -31,78 +37,66 @@ struct Compiled {
     language: &'static str,
     compiler: &'static str,
     standard: &'static str,
-    /// The beginning of a function. A fragment is its body.
-    begin: &'static str,
+    /// The program around a fragment.
+    frame: &'static str,
 }
 
 const C: Compiled = Compiled {
     language: "c",
     compiler: "cc",
     standard: "-std=c11",
-    begin: "#include <poll.h>\n\
-            #include <portalock.h>\n\
-            #include <stdatomic.h>\n\
-            #include <stdio.h>\n\
-            #include <stdlib.h>\n\
-            #include <string.h>\n\
-            int snippet(pl_client *client, pl_lock *lock, pl_error *error, int fd, pl_event *event);\n\
-            int snippet(pl_client *client, pl_lock *lock, pl_error *error, int fd, pl_event *event)\n",
+    frame: include_str!("frames/c.in"),
 };
 
 const CPP: Compiled = Compiled {
     language: "cpp",
     compiler: "c++",
     standard: "-std=c++17",
-    begin: "#include <atomic>\n\
-            #include <chrono>\n\
-            #include <iostream>\n\
-            #include <mutex>\n\
-            #include <portalock.hpp>\n\
-            #include <shared_mutex>\n\
-            using namespace std::chrono_literals;\n\
-            int snippet(portalock::client &client, portalock::lock &lock);\n\
-            int snippet(portalock::client &client, portalock::lock &lock)\n",
+    frame: include_str!("frames/cpp.in"),
 };
 
+/// Splits a fragment into its functions, whose braces begin a line, and the statements after them.
+fn functions_and_statements(text: &str) -> (&str, &str) {
+    const END: &str = "\n}\n";
+    let Some(last) = text.rfind("\n{\n") else { return ("", text) };
+    let length = text[last..].find(END).expect("a function does not end");
+    text.split_at(last + length + END.len())
+}
+
 impl Compiled {
-    /// A block with `#include` is compiled as it is. A block with functions gets the includes. Such a block has a line that
-    /// begins with a brace. Any other block becomes the body of a function.
-    fn source(&self, block: &Block) -> String {
-        let position = format!("#line {} \"{}\"\n", block.line, block.page);
-        let body = &block.body;
-        if body.contains("#include") {
-            position + body
-        } else if body.starts_with('{') || body.contains("\n{") {
-            let includes = self.begin.lines().filter(|line| !line.starts_with("int "));
-            includes.map(|line| format!("{line}\n")).collect::<String>() + &position + body
-        } else {
-            format!("{}{{\n{{\n{position}{body}}}\nreturn 0;\n}}\n", self.begin)
+    /// A block with `#include` is a complete file. Any other block goes into the frame.
+    fn source(&self, server: &Server, block: &Block) -> String {
+        let from_line = |line: usize, text: &str| format!("#line {line} {:?}\n{text}", block.page);
+        let text = at(server, block);
+        if text.contains("#include") {
+            return from_line(block.line, &text);
         }
+        let (functions, statements) = functions_and_statements(&text);
+        assert!(!statements.trim().is_empty(), "{}: nothing calls its functions", block.position());
+        let statements = from_line(block.line + functions.lines().count(), statements);
+        fill(self.frame, server, &statements)
+            .replace("@FUNCTIONS@", &from_line(block.line, functions))
     }
 
-    fn check_fragment(&self, block: &Block) {
-        let dir = TempDir::new().unwrap();
-        let source = write(dir.path(), &format!("snippet.{}", self.language), &self.source(block));
+    fn only_compile(&self, block: &Block, source: &Path) {
         let mut command = Command::new(self.compiler);
         command.args([self.standard, "-D_GNU_SOURCE", "-fsyntax-only", "-pthread"]);
-        command.args(["-Wall", "-Wextra", "-Wpedantic", "-Werror", "-Wno-unused"]);
-        command.args(["-Wno-unused-parameter", "-I"]).arg(root().join("include"));
-        run(&block.position(), command.arg(source));
-    }
-
-    fn run_program_of(&self, block: &Block) {
-        let server = Server::start();
-        let name = format!("snippet.{}", self.language);
-        let source = write(server.dir(), &name, &at(&server, block));
-        let program = Program::compile(source.to_str().unwrap(), &["-lportalock"]);
-        run_program(block, program.command().current_dir(server.dir()));
+        command.args(["-Wall", "-Wextra", "-Wpedantic", "-Werror", "-I"]);
+        run(&block.position(), command.arg(root().join("include")).arg(source));
     }
 
     fn check_all(&self) {
-        let blocks = blocks(self.language);
-        programs(&blocks, "int main").for_each(|block| self.run_program_of(block));
-        let fragments = blocks.iter().filter(|block| !block.body.contains("int main"));
-        fragments.for_each(|block| self.check_fragment(block));
+        for block in blocks_with_a_program(self.language, "int main") {
+            let server = Server::start();
+            let text = self.source(&server, &block);
+            let source = write(server.dir(), &format!("snippet.{}", self.language), &text);
+            if block.is_not_run() || !text.contains("int main") {
+                self.only_compile(&block, &source);
+                continue;
+            }
+            let program = Program::compile(source.to_str().unwrap(), &["-lportalock"]);
+            run_program(&block, program.command().current_dir(server.dir()));
+        }
     }
 }
 
@@ -151,25 +145,22 @@ fn cpp_blocks_compile_and_run() {
 const GO_PACKAGES: [&str; 9] =
     ["context", "errors", "fmt", "log", "os", "os/signal", "sync", "syscall", "time"];
 
-/// A fragment becomes the body of a function. Only the imports that it uses are added, because Go refuses others.
-fn go_source(block: &Block) -> String {
-    let body = &block.body;
-    let names = |package: &&&str| {
+/// A fragment goes into the frame. Only the imports that it uses are added, because Go refuses others.
+fn go_source(server: &Server, block: &Block) -> String {
+    let text = at(server, block);
+    if text.contains("package main") {
+        return text;
+    }
+    let statements = format!("//line {}\n{text}", block.position());
+    let source = fill(include_str!("frames/go.in"), server, &statements);
+    let mut imports = String::new();
+    for package in GO_PACKAGES {
         let name = package.rsplit('/').next().unwrap();
-        name == "context" || body.contains(&format!("{name}."))
-    };
-    let imports = GO_PACKAGES.iter().filter(names).map(|name| format!("import {name:?}\n"));
-    format!(
-        "package main\n\
-         {}import portalock \"github.com/portalock/portalock/bindings/go\"\n\
-         func report(ctx context.Context, token ...uint64) error {{ return ctx.Err() }}\n\
-         func snippet(ctx context.Context, client *portalock.Client, lock *portalock.Mutex) error {{\n\
-         {{\n//line {}:{}\n{body}}}\nreturn nil\n}}\n\
-         func main() {{ _, _ = snippet, report }}\n",
-        imports.collect::<String>(),
-        block.page,
-        block.line,
-    )
+        if source.contains(&format!("{name}.")) {
+            imports += &format!("import {package:?}\n");
+        }
+    }
+    source.replace("@IMPORTS@", &imports)
 }
 
 /// Makes a module that uses the binding in this tree.
@@ -186,34 +177,33 @@ fn go_blocks_compile_and_run() {
     let server = Server::start();
     let dir = TempDir::new().unwrap();
     make_module(dir.path());
-    let blocks = blocks("go");
-    for (number, block) in blocks.iter().enumerate() {
-        let is_program = block.body.contains("package main");
-        let text = if is_program { at(&server, block) } else { go_source(block) };
+    for (number, block) in blocks_with_a_program("go", "package main").iter().enumerate() {
         let package = dir.path().join(format!("snippet{number}"));
         std::fs::create_dir(&package).unwrap();
-        write(&package, "main.go", &text);
+        write(&package, "main.go", &go_source(&server, block));
         let folder = dir.path().to_str().unwrap();
         let package = format!("./snippet{number}");
         run(&block.position(), go(folder).args(["build", "-o", "program", &package]));
-        if is_program && !block.is_not_run() {
+        if !block.is_not_run() {
             let mut program = Command::new(dir.path().join("program"));
             run_program(block, program.env("LD_LIBRARY_PATH", home().join("lib")));
         }
     }
-    assert!(programs(&blocks, "package main").count() > 0);
 }
 
 // --- Rust -----------------------------------------------------------------------------------------
 
-/// A fragment becomes the body of a function that returns a `Result`.
-fn rust_source(block: &Block) -> String {
-    format!(
-        "#![allow(unused)]\nuse portalock::*;\nuse std::time::Duration;\n\
-         fn snippet(client: &Client, lock: &Lock) -> std::result::Result<(), Box<dyn std::error::Error>> {{\n\
-         {{\n{}}}\nOk(())\n}}\nfn main() {{}}\n",
-        block.body
-    )
+/// A fragment goes into the frame. If it begins with an `async fn`, the frame calls that.
+fn rust_source(server: &Server, block: &Block) -> String {
+    let mut text = at(server, block);
+    if text.contains("fn main") {
+        return text;
+    }
+    if let Some(function) = block.body.strip_prefix("async fn ") {
+        let (name, _) = function.split_once('(').unwrap();
+        text += &format!("block_on({name}(client))?;\n");
+    }
+    fill(include_str!("frames/rust.in"), server, &text)
 }
 
 fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
@@ -229,15 +219,11 @@ fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
 
 #[test]
 fn rust_blocks_compile_and_run() {
-    let blocks = blocks("rust");
-    for block in &blocks {
+    for block in blocks_with_a_program("rust", "fn main") {
         let server = Server::start();
-        let is_program = block.body.contains("fn main");
-        let text = if is_program { at(&server, block) } else { rust_source(block) };
-        let program = build_rust(&block.position(), server.dir(), &text);
-        if is_program && !block.is_not_run() {
-            run_program(block, &mut Command::new(program));
+        let program = build_rust(&block.position(), server.dir(), &rust_source(&server, &block));
+        if !block.is_not_run() {
+            run_program(&block, &mut Command::new(program));
         }
     }
-    assert!(programs(&blocks, "fn main").count() > 0);
 }
