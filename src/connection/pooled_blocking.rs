@@ -9,8 +9,7 @@ pub(super) struct PooledBlockingConnection {
     pub(super) blocking: IdleBlockingConnection,
     /// The revision of the login that the connection has used.
     pub(super) login: u32,
-    /// How long it took to connect and to log in. A lock judges by this how soon the server should answer. `took` would mislead
-    /// it, because a query also waits for members.
+    /// How long it took to connect and to log in. With `took`, this tells a lock how soon the server should answer.
     pub(super) login_time: Duration,
     /// The uptime since which the connection is unused.
     pub(super) since: Duration,

@@ -76,6 +76,25 @@ fn a_slow_question_does_not_delay_the_replacement_of_its_forgotten_connection() 
 }
 
 #[test]
+fn a_slow_login_does_not_delay_the_replacement_after_a_quick_question() {
+    let server = Server::start();
+    let proxy = Proxy::before(server.port());
+    let is_replaced_soon = || {
+        let client = Client::new(&proxy.url(), lasting()).unwrap();
+        server.run::<()>(&["CLIENT", "PAUSE", "500"]);
+        for name in ["slow", "quick"] {
+            client.holders(name, LONG).unwrap();
+        }
+        proxy.cut_server_ends();
+        let begun = std::time::Instant::now();
+        lock(&client, "job").acquire(Wait::For(LONG)).unwrap();
+        begun.elapsed() < ms(1_000)
+    };
+    // A busy machine can take longer. But if the login counts, the client always waits for a second.
+    assert!(wait_until(LONG, is_replaced_soon));
+}
+
+#[test]
 fn a_question_tries_only_one_forgotten_connection_of_a_lock() {
     let server = Server::start();
     let (sender, asked_on) = channel();

@@ -238,7 +238,7 @@ impl Connection {
     pub(super) fn adopt(
         keep_alive: &Arc<KeepAlive>,
         to: Destination,
-        PooledBlockingConnection { blocking, login, login_time, .. }: PooledBlockingConnection,
+        PooledBlockingConnection { blocking, login, login_time, took, .. }: PooledBlockingConnection,
         options: &ClientOptions,
         counters: Arc<Counters>,
     ) -> Option<Arc<Self>> {
@@ -246,8 +246,9 @@ impl Connection {
         let session =
             Session::of_stream(stream, &to.server, to.list_cache.clone(), options.connect_timeout);
         let learned = to.server.access.learned();
-        let opening =
-            Opening { sockets, uptime: uptime(), learned, login, login_time: Some(login_time) };
+        // Both times overestimate a round trip: the login takes several, and a query may wait for members.
+        let login_time = Some(login_time.min(took));
+        let opening = Opening { sockets, uptime: uptime(), learned, login, login_time };
         Self::of_session(keep_alive, to, session, opening, options, counters).ok()
     }
 
