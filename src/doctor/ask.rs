@@ -266,6 +266,7 @@ fn rights(
         let Some(harmless) = words.harmless(*right) else { continue };
         match (*right, &*standing) {
             // A server can allow `EVAL` and still have its scripts turned off, so run one even after a dry run.
+            (Right::Script, Permission::Given) if runs_reading_script(connection)? => {}
             (Right::Script, Permission::Given | Permission::Unknown) => {
                 *standing = Permission::of_script(&question(connection, &harmless)?);
             }
@@ -283,6 +284,13 @@ fn rights(
         subscribe(connection, &words.response, &mut found)?;
     }
     Ok(found)
+}
+
+/// Whether the server runs a script that declares that it writes nothing. Unlike a plain script, such a one is answered during
+/// `CLIENT PAUSE WRITE`. A refusal proves nothing, because not every server knows the declaration.
+fn runs_reading_script(connection: &mut BlockingConnection) -> Result<bool> {
+    let reply = question(connection, &["EVAL", "#!lua flags=no-writes\nreturn 1", "0"])?;
+    Ok(matches!(reply, Reply::Number(1)))
 }
 
 /// Sends `CLIENT LIST` and `CLIENT KILL` exactly as a waiter does to reap silent members. A server can allow a command and

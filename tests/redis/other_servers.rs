@@ -154,7 +154,9 @@ fn the_doctor_reports_an_unknown_error_of_a_trivial_script() {
     let server = Server::start();
     let eval = |script: &str| format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n", script.len());
     let of_scripts = |error: &str, mut changes: Vec<Change>| {
-        changes.push((eval("return 1"), eval(&format!("return redis.error_reply('{error}')"))));
+        for script in ["return 1", "#!lua flags=no-writes\nreturn 1"] {
+            changes.push((eval(script), eval(&format!("return redis.error_reply('{error}')"))));
+        }
         let found = problems(&imitate(&server, changes, vec![]), None);
         found.into_iter().find(|finding| finding.subject == "+eval")
     };
@@ -165,4 +167,14 @@ fn the_doctor_reports_an_unknown_error_of_a_trivial_script() {
         assert!(finding.found.contains(disabled), "{finding:?}");
     }
     assert_eq!(of_scripts("LOADING not yet", vec![]), None);
+}
+
+/// During `CLIENT PAUSE WRITE`, the server does not answer a script that might write.
+#[test]
+fn after_a_dry_run_the_doctor_tries_no_script_that_might_write() {
+    needs!(DryRun);
+    let server = Server::start();
+    let plain = word("return 1", "return redis.error_reply('ERR this script might write')");
+    let found = problems(&imitate(&server, vec![plain], vec![]), None);
+    assert!(found.iter().all(|finding| finding.subject != "+eval"), "{found:?}");
 }
