@@ -45,6 +45,11 @@ impl Contender {
         self.reported_place = None;
     }
 
+    /// Tells whether the present request has taken this contender over, and has not joined by itself since.
+    pub fn serves_heir(&self) -> bool {
+        self.inheritance.heir.is_some()
+    }
+
     /// The place passes on while the requests come in quick succession, and no holder is known. Behind a holder, each request has
     /// time to join by itself. A try has no place to keep.
     fn may_leave_place(&self, next: &Self, arrived: Arrived) -> bool {
