@@ -4,10 +4,10 @@ require_relative "job_key"
 require_relative "parking_script"
 
 module Portalock
-  # The parked Sidekiq jobs of a queue or of a key, which +Sidekiq::Queue+ does not count. It needs only Sidekiq's
-  # Redis, and its cost does not depend on the number of jobs.
+  # The size and age of the parked Sidekiq jobs of a queue or of a key. +Sidekiq::Queue+ does not count parked jobs.
+  # Reading a backlog needs only Sidekiq's Redis, and the cost does not depend on the number of jobs.
   class Backlog
-    # @return [Integer] the number of jobs. One that was deleted can count for five more minutes
+    # @return [Integer] the number of parked jobs. A job that was deleted can still count for five minutes
     attr_reader :size
     # @return [Float] the seconds since the oldest job was enqueued, or 0
     attr_reader :latency

@@ -5,12 +5,14 @@ require_relative "parking"
 require_relative "thread_locals"
 
 module Portalock
-  # The first server middleware of a worker. Other middleware takes a return for the success of its job, and an
-  # exception for a failure. A job that is put off is neither, so it leaves them with a +throw+, which ends here.
-  # The classes in {Configuration#returning_middleware} see a return instead.
+  # The first server middleware of a worker. Other middleware treats a normal return as the success of its job, and an
+  # exception as a failure. A postponed job (one that is parked or enqueued again) is neither, so it leaves the other
+  # middleware with a +throw+, which this class catches. The classes in {Configuration#returning_middleware} see a
+  # normal return instead.
   # @api private
   class ChainExit
-    # Stands directly after a returning middleware, and ends the throw before it gets there.
+    # Follows a class of {Configuration#returning_middleware} in the chain. It catches the throw of a postponed job, so
+    # that this class sees a normal return.
     class Catch
       def call(job, _payload, _queue, &)
         delivery = Delivery.of(job)
@@ -18,13 +20,15 @@ module Portalock
       end
     end
 
-    # Stands directly before a returning middleware, and throws again.
+    # Precedes a class of {Configuration#returning_middleware} in the chain. When that class has returned from a
+    # postponed job, this throws again, so that the middleware further out sees no return.
     class Throw
       def call(job, _payload, _queue) = yield.tap { Delivery.of(job)&.unwind }
     end
 
     class << self
-      # Has to run after the application has added its own middleware. From Sidekiq 7 on, each capsule has a chain.
+      # Puts this class first in each server middleware chain, so it has to run after the application has added its own
+      # middleware. From Sidekiq 7 on, each capsule has a chain of its own.
       def install(config)
         capsules = config.respond_to?(:capsules) ? config.capsules.values : []
         [config, *capsules].each { |owner| owner.server_middleware { |chain| prepare(chain) } }
@@ -32,7 +36,7 @@ module Portalock
 
       private
 
-      # A capsule copies the chain of the configuration at its first use, so it may be prepared already.
+      # A capsule copies the chain of the configuration at its first use, so a capsule's chain may be prepared already.
       def prepare(chain)
         return if chain.exists?(self)
 
@@ -41,13 +45,15 @@ module Portalock
         chain.prepend(self, unwinds)
       end
 
-      # Compares names, because the classes in the list need not be loaded.
+      # Returns whether {Configuration#returning_middleware} lists this class or one of its ancestors. Compares names,
+      # because the listed classes need not be loaded.
       def returning?(klass)
         names = Array(Portalock.configuration.returning_middleware).map { |listed| listed.to_s.delete_prefix("::") }
         klass.is_a?(Module) && klass.ancestors.map(&:to_s).intersect?(names)
       end
 
-      # A chain has each class only once, so each pair needs classes of its own.
+      # Puts a {Throw} before this middleware, and a {Catch} after it. A chain holds each class only once, so each pair
+      # needs new subclasses.
       def enclose(chain, klass)
         chain.insert_before(klass, Class.new(Throw))
         chain.insert_after(klass, Class.new(Catch))
@@ -58,8 +64,8 @@ module Portalock
       @unwinds = unwinds
     end
 
-    # The throw skips what middleware does after its +yield+. So the next job of this thread would find the values that
-    # were set for the postponed one, such as its tenant.
+    # Restores the thread-local values after a throw. The throw skips the clean-up that middleware does after its
+    # +yield+, so the thread's next job would find the postponed job's values, such as its tenant.
     def call(job, payload, queue, &)
       locals = ThreadLocals.new
       delivery = Delivery.new(job, payload, unwinds: @unwinds)

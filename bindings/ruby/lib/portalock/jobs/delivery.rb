@@ -3,7 +3,7 @@
 require_relative "opaque"
 
 module Portalock
-  # A job of Sidekiq as a worker has fetched it, and its way through the server middleware.
+  # A Sidekiq job as a worker has fetched it. Lets a postponed job leave the server middleware with a +throw+.
   # @api private
   class Delivery
     include Opaque
@@ -11,7 +11,7 @@ module Portalock
     # @return [Delivery, nil] nil if the job has not come through {ChainExit}, as in a chain that a test has built
     def self.of(job) = job.instance_variable_get(:@portalock_delivery)
 
-    # @return [Object] a copy of parsed JSON that no change of the original reaches
+    # @return [Object] a deep copy of parsed JSON, which later changes of the original do not affect
     def self.copy(value)
       case value
       when Hash then value.transform_values { |part| copy(part) }
@@ -24,7 +24,8 @@ module Portalock
     # @return [Hash] the payload before middleware has changed it, for example by decrypting the arguments
     attr_reader :payload
 
-    # @param unwinds [Boolean] false if all middleware is to see a return from a postponed job
+    # @param unwinds [Boolean] true if a postponed job leaves the middleware with a +throw+, false if it returns
+    #   normally
     def initialize(job, payload, unwinds:)
       @payload = Delivery.copy(payload)
       @unwinds = unwinds
@@ -32,12 +33,13 @@ module Portalock
       job.instance_variable_set(:@portalock_delivery, self)
     end
 
-    # Records that {SidekiqMiddleware} has got the job, and is responsible for its place in a line.
+    # Records that the job has reached {SidekiqMiddleware}. If a formerly parked job never gets that far, {ChainExit}
+    # has to let the next parked job run.
     def claim = tap { @claimed = true }
 
     def claimed? = @claimed
 
-    # Records that the job is parked or enqueued again, and leaves the middleware.
+    # Records that the job is parked or enqueued again, and throws to leave the middleware, unless +unwinds+ is false.
     def postpone
       @unwound = @unwinds
       unwind
@@ -45,14 +47,16 @@ module Portalock
 
     def unwound? = @unwound
 
-    # Takes a postponed job to the nearest {#intercept}. Returns if middleware has yielded in another fiber or thread.
+    # Throws to the nearest {#intercept} if the job is postponed. If some middleware has yielded in another fiber or
+    # thread, nothing can catch the throw, and this returns normally.
     def unwind
       throw self if @unwound
     rescue UncaughtThrowError
       nil
     end
 
-    # Each delivery is its own tag, so a job that runs inline never ends the job around it.
+    # Yields, and catches the throw of {#unwind}. Each delivery is its own tag, so the throw of a job that runs inline
+    # never ends the job around it.
     def intercept = catch(self) { yield } # rubocop:disable Style/ExplicitBlockArgument
   end
 end

@@ -4,20 +4,22 @@ require "digest"
 require_relative "../../portalock"
 
 module Portalock
-  # Writes the key of a job as a part of its lock's name. Workers of all versions have to agree on it.
+  # Turns the key of a job into the text that is part of its lock's name. This text must stay the same in all versions
+  # of the gem, or old and new workers would not limit each other.
   # @api private
   module JobKey
-    # The longest key that is part of a name as it is, in bytes.
+    # The longest key, in bytes, that appears in a lock's name unchanged. A longer key is replaced by its SHA-256.
     LONGEST = 512
     private_constant :LONGEST
 
     class << self
-      # The parentheses keep a key from ending like the other channels of a lock.
+      # The parentheses keep the name from ending in a suffix that the library uses for a lock's other channels, such as
+      # <tt>-lock-events</tt>.
       def lock_name(group, key) = "#{Arguments.relabel(group.to_s)}(#{text(key)})"
 
       def incomplete?(key) = key.is_a?(Hash) ? key.value?(nil) : [key].flatten(1).include?(nil)
 
-      # @raise [TypeError] the key has an object without a lasting text
+      # @raise [TypeError] the key contains an object that has no text which is the same in every process
       def text(key)
         text = outer(key).join(",")
         text.bytesize > LONGEST ? Digest::SHA256.hexdigest(text) : text
@@ -25,7 +27,8 @@ module Portalock
 
       private
 
-      # A hash at the end is how keyword arguments arrive, and needs no brackets to be unique.
+      # Returns the top-level words of a key. Keyword arguments arrive as a hash at the end of an array. The pairs of
+      # that hash need no brackets to keep the key unique.
       def outer(key)
         return pairs(key) if key.is_a?(Hash)
         return [word(key)] unless key.is_a?(Array)
@@ -35,7 +38,7 @@ module Portalock
 
       def words(parts) = parts.map { |part| word(part) }
 
-      # The order is that of the texts before their escapes.
+      # Returns the keys and values of a hash as words. The pairs are sorted by their texts before escaping.
       def pairs(hash) = hash.sort_by { |pair| pair.map { |part| plain(part) } }.flat_map { |pair| words(pair) }
 
       def word(part) = part.is_a?(Array) || part.is_a?(Hash) ? plain(part) : escape(plain(part))
@@ -49,7 +52,8 @@ module Portalock
         end
       end
 
-      # The text of most other objects has their address. Each job would have a lock of its own.
+      # Returns the text of a record, a time or a date. Other objects are refused: their +to_s+ usually contains their
+      # address, so each job would get a lock of its own.
       def identity(object)
         return object.to_global_id.to_s if object.respond_to?(:to_global_id)
         return instant(object).getutc.strftime("%FT%TZ") if object.respond_to?(:hour) && object.respond_to?(:to_time)
@@ -60,7 +64,8 @@ module Portalock
 
       def instant(object) = object.respond_to?(:getutc) ? object : object.to_time
 
-      # In a cluster, braces have a meaning.
+      # Percent-encodes commas, braces, control characters and invalid bytes. In Redis Cluster, braces would choose the
+      # hash slot.
       def escape(word)
         hex = ->(bytes) { bytes.each_byte.map { |byte| format("%%%02X", byte) }.join }
         word.dup.force_encoding(Encoding::UTF_8).scrub(&hex).gsub(/[,{}[:cntrl:]]/, &hex)

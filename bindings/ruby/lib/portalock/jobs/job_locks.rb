@@ -3,7 +3,8 @@
 require "delegate"
 
 module Portalock
-  # The locks of a job with several limits. It stands for the last one, and is held as long as all are.
+  # The locks of a job with several limits, as one object. It counts as held while all of them are held. The methods
+  # that it does not define go to the last lock.
   class JobLocks < SimpleDelegator
     # @api private
     def initialize(locks)
@@ -11,7 +12,7 @@ module Portalock
       @locks = locks
     end
 
-    # @return [JobLocks] the {Lock#hold} of all locks, which is held as long as all are
+    # @return [JobLocks] the {Lock#hold} of each lock, as one object that counts as held while all of them are
     def hold = JobLocks.new(@locks.map(&:hold))
 
     # @return [Loss, nil] the loss of any of the locks

@@ -3,25 +3,27 @@
 require "securerandom"
 
 module Portalock
-  # What one job needs under one {JobLimit}: one of so many places with a name.
+  # The place that one job needs under one {JobLimit}. All jobs with the same lock name compete for +to+ places.
   # @api private
   class JobPlace
-    # For how many seconds a job that does not wait tries to reach the server, before it is enqueued again.
+    # For how many seconds a job that does not wait for a place tries to reach the lock server. After that the job is
+    # enqueued again.
     PATIENCE = 5
-    # The end of the label by which others know the job that has a place.
+    # Matches the end of a holder's label, and captures the id of the job that holds the place.
     JOB = /\bjob (\S+)\z/
     private_constant :JOB
 
     attr_reader :limit, :name, :to
 
-    # @return [String] how the label of a place ends that this job has
+    # @return [String] the end of the label with which this job holds a place
     def self.label_ending(job) = " job #{job.id}"
 
     def initialize(limit, name, to, **options)
       @limit = limit
       @name = name
       @to = to
-      # The server keeps a period. A lock that lingers would look like a job that runs.
+      # The server enforces the period of +hold_at_least+ after the release, so +linger+ is not needed. A released lock
+      # that kept its connection until the end of the period would look like a running job.
       @options = { linger: false, **Portalock.configuration.lock_options, **limit.options, **options }
     end
 
@@ -31,40 +33,43 @@ module Portalock
 
     def shared? = @options[:shared] || false
 
-    # @return [Numeric] for how many seconds it stays taken after the start of its job, at least
+    # @return [Numeric] the period: the least number of seconds for which the place stays taken after its job starts
     def period = @options[:hold_at_least] || 0
 
-    # @return [Boolean] whether its period lets a job run once. The period of a limit that drops no jobs is a rate
+    # @return [Boolean] whether the period means "run once, and discard duplicates". Under a limit that discards no
+    #   jobs, a period only limits their rate
     def once_per_period? = discards? && period.positive?
 
     # @return [Boolean] whether an interrupted job keeps the rest of its period. See {KeptPeriod}
     def keeps_period? = once_per_period? && to == 1 && !shared?
 
-    # @return [Numeric, nil] after how many seconds its job has to be interrupted
+    # @return [Numeric, nil] after how many seconds the job in this place has to be interrupted; nil for never
     def interrupts_after = (@options[:hold_at_most]&.to_f&.nonzero? if limit.on_overrun == :interrupt)
 
-    # @return [JobPlace] one that no other job has, and that has no period
+    # @return [JobPlace] a place with a random name and without a period, which is therefore free
     def substitute = JobPlace.new(limit, "#{name}#{SecureRandom.hex(8)}", 1, hold_at_least: 0)
 
-    # @param wait [Numeric, Boolean] for how many seconds to wait for other jobs; true for the time of the limit
+    # @param wait [Numeric, Boolean] for how many seconds to wait for other jobs; true for the limit's +timeout+, and
+    #   false not to wait
     # @return [Lock] a lock that is not held yet
     def lock(client, job, wait)
       options = { **@options, **timing(wait), label: label(job) }
       client.lock(shared? ? name : Maker.place(name, to), **options)
     end
 
-    # @return [Array<Holder>]
-    # @raise [Error] the server or a member does not tell
+    # @return [Array<Holder>] the holders of all places with this name
+    # @raise [Error] the server or a member of the lock does not answer
     def probe(client, seconds) = Holder.of_places(client.pointer, name, to, seconds)
 
-    # @return [Array<Holder>] nobody if the server or a member does not tell
+    # @return [Array<Holder>] like {#probe}, but empty if the server or a member of the lock does not answer
     def holders(client)
       probe(client, 1)
     rescue Error
       []
     end
 
-    # A job that has ended still answers as a holder until the server has stored its period. This waits for that.
+    # Like {#holders}, but tries up to 25 more times until a period shows. A job that has ended still answers as a
+    # holder until the server has stored its period.
     def lasting_holders(client)
       25.times do
         found = holders(client)
@@ -75,7 +80,7 @@ module Portalock
       holders(client)
     end
 
-    # @return [Boolean] whether these holders are known to be other jobs, and have all places
+    # @return [Boolean] whether these holders occupy all places, and their labels show that all are other jobs
     def taken_by_others?(holders, job)
       holders.size >= to && holders.all? { |holder| ![nil, job.id].include?(holder.label&.slice(JOB, 1)) }
     end

@@ -22,7 +22,7 @@ module Portalock
       collect(serialized, arguments) if Records.loaded?
     end
 
-    # Reloads those that are still among these arguments, unless that would drop changes.
+    # Reloads the looked-up records that are still among these arguments, except records with unsaved changes.
     def reload(arguments)
       (arguments.is_a?(Hash) ? arguments.keys : arguments.each_index).each do |key|
         part = arguments[key]
@@ -35,7 +35,8 @@ module Portalock
 
     private
 
-    # Records that come from a custom serializer are left out: a reload may not give what that has built.
+    # Finds the records that Active Job has looked up by a global id. Records from a custom serializer are left out,
+    # because a reload may not give what the serializer has built.
     def collect(serialized, value)
       case [serialized, value]
       in [Array, Array] then serialized.zip(value) { |pair| collect(*pair) }
@@ -52,7 +53,8 @@ module Portalock
       @look_ups[record].repeat
     end
 
-    # A reload also drops the associated records, and so their changes.
+    # Returns whether neither the record nor its loaded associations have unsaved changes. A reload also drops the
+    # associated records, so their changes would be lost too.
     def saved?(record, seen = {}.compare_by_identity)
       return true if seen.key?(record)
       return false if !record.persisted? || changed?(record) || record.marked_for_destruction?

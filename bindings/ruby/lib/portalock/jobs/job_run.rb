@@ -7,18 +7,21 @@ require_relative "kept_period"
 require_relative "overrun"
 
 module Portalock
-  # One execution of a job with limits: it runs in all its places, or is put off, or is discarded.
+  # One execution of a job with limits. The job either gets a place under each limit and runs, or is put off until
+  # later, or is discarded.
   #
-  # The job answers +id+, +title+, +put_off+, +exit_unfinished+, +discarded+ and +parking+, and these questions:
-  # - +awaited?+: its caller waits for it, and no queue has delivered it.
-  # - +at_once?+: its queue would run it again in this thread, whatever the delay.
-  # - +tested?+: its queue is one for tests.
-  # - +started_before?+: it is retried or resumed.
-  # - +interrupted?+: it has ended, with the given error or without one, to be resumed later.
-  # - +keeps_id?+: it has the same id when it is resumed.
+  # The +job+ is an {ActiveJobExecution} or a {SidekiqExecution}. It has the methods +id+, +title+, +put_off+,
+  # +exit_unfinished+, +discarded+ and +parking+, and answers these questions:
+  # - +awaited?+: no queue has delivered the job, and its caller waits for it, as with +perform_now+.
+  # - +at_once?+: if the job were enqueued again, its queue would run it in this thread, whatever the delay.
+  # - +tested?+: the job's queue is a stand-in for tests.
+  # - +started_before?+: the job is retried or resumed.
+  # - +interrupted?+: the job has ended, with the given error or without one, and will be resumed later.
+  # - +keeps_id?+: the job will have the same id when it is resumed.
   # @api private
   class JobRun
-    # Why a job cannot have a place. It is no StandardError, because it passes through the job's other locks.
+    # Carries the reason why a job cannot have a place. It is not a StandardError, because it has to pass through the
+    # blocks of the job's other locks without being rescued there.
     class Conflict < Exception # rubocop:disable Lint/InheritException
       attr_reader :place, :error
 
@@ -31,10 +34,11 @@ module Portalock
       def awaited_place = (place if place.waits?)
     end
 
-    # The place is free, but an interrupted job has kept its period.
+    # The place is free, but the period of an interrupted job still keeps other jobs out. See {KeptPeriod}.
     class KeptConflict < Conflict; end
 
-    # For how many seconds a job waits that was called from its line. The job before it may be about to release.
+    # For how many seconds a parked job that was chosen to run next waits for its place. The job before it makes that
+    # choice before its release, so the place may still be taken.
     CALLED_WAIT = 0.5
     private_constant :Conflict, :KeptConflict, :CALLED_WAIT
 
@@ -43,9 +47,10 @@ module Portalock
       @job = job
       @places = places.group_by(&:name).map { |_, same| same.min_by(&:to) }
       @tested = JobTests.include?(job)
-      # The job around it in this thread cannot go on before this one has ended.
+      # In tests, and with a queue that runs jobs at once, a job shares the locks of the job around it in this thread.
+      # Waiting for them would deadlock, because the outer job cannot go on before the inner job has ended.
       @around = @tested || job.at_once? ? running : {}
-      # The monotonic times at which the job is interrupted, by its places.
+      # For each place, the monotonic time at which the job has to be interrupted for exceeding +hold_at_most+.
       @deadlines = {}
       @kept_periods = {}
     end
@@ -63,7 +68,7 @@ module Portalock
 
     private
 
-    # By their names, the locks of the jobs that run in this thread.
+    # Returns the locks that the jobs running in this thread hold, by lock name.
     def running = Thread.current[:portalock_job_locks] || {}
 
     def called_for = @job.parking&.called_for
@@ -72,7 +77,9 @@ module Portalock
 
     def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
-    # Only the first place is waited for, so jobs neither deadlock nor keep a place idle.
+    # Takes all places and runs the job. Returns the Conflict if a place cannot be taken. The job takes +first+ before
+    # its other places, and waits only for that one. So jobs neither deadlock, nor keep one place idle while they wait
+    # for another.
     def attempt(first, &block)
       @first = first
       @deadlines.clear
@@ -99,7 +106,8 @@ module Portalock
       end
     end
 
-    # A job that has not run, or not to its end, would otherwise have to wait for its own period.
+    # Gives the place's period back if the job has not run, or if a job that runs once per period was interrupted. The
+    # job would otherwise have to wait for the end of its own period.
     def settle_period(place, lock, error)
       if error.is_a?(Conflict)
         lock.waive_period
@@ -117,7 +125,8 @@ module Portalock
       raise Conflict.new(place, e)
     end
 
-    # Errors of the job itself are raised, also those of its other locks.
+    # Yields under the lock of this place. Only a failure to acquire this lock becomes a Conflict. Errors of the job
+    # itself are raised unchanged, even if they come from other locks that the job uses.
     def within(place)
       stage = :waiting
       Portalock.use(place.lock(client, @job, wait_for(place))) do |lock|
@@ -151,13 +160,15 @@ module Portalock
       Thread.current[:portalock_job_locks] = before
     end
 
-    # Encloses only the job, so that the interrupt hits neither the call of the next job nor a release.
+    # Interrupts the block at the earliest deadline of +hold_at_most+. The block is only the job's own work, so the
+    # interrupt can hit neither the choice of the next parked job nor a release.
     def until_deadline(&)
       deadline = @deadlines.values.compact.min
       deadline ? Overrun.after(deadline - now, @job.id, &) : yield
     end
 
-    # Returns false if the job has to try again in this thread.
+    # Decides what becomes of a job that did not get a place. Returns true if the job is put off or discarded, and false
+    # if it has to try again in this thread.
     def settled?(conflict)
       place, error = conflict.place, conflict.error # rubocop:disable Style/ParallelAssignment
       return give_way(place, error) if conflict.is_a?(KeptConflict)
@@ -169,7 +180,8 @@ module Portalock
 
     def await_server(place, error) = @job.awaited? ? raise(error) : put_off(place, error)
 
-    # The job is not parked, because its line would see a free place, and would call it again at once.
+    # Handles a job that meets the period of an interrupted job: a new job is discarded, and a retried or resumed job is
+    # put off. It is not parked: the place itself is free, so a parked job would be chosen to run again at once.
     def give_way(place, error)
       return discard(error) unless @job.started_before?
 
@@ -193,7 +205,7 @@ module Portalock
       true
     end
 
-    # Tests do not let time pass.
+    # Tests do not wait for a period to end, so the job tries again with a substitute place that has no period.
     def skip_period(place)
       @places = @places.map { |other| other == place ? place.substitute : other }
       false
@@ -207,7 +219,8 @@ module Portalock
         return true
       end
 
-      # The queue is often on the same server, and then this process has the only copy of the job.
+      # The job could not be enqueued again, so it waits in this thread. The queue is often on the same server as the
+      # locks, and if that server is down, this process has the only copy of the job.
       sleep(@job.at_once? && @tested ? [seconds, 0.05].min : seconds)
       false
     end
@@ -217,7 +230,8 @@ module Portalock
       Log.write(expected ? :info : :warn, "the job is put off: #{error.message}", error.class)
     end
 
-    # Some queues have no jobs for later, and raise NotImplementedError.
+    # Returns whether the job is enqueued again. Queue adapters that cannot schedule a job for later raise
+    # NotImplementedError, which is not a StandardError.
     def enqueue(seconds)
       !@job.at_once? && @job.put_off(seconds)
     rescue StandardError, NotImplementedError => e

@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 module Portalock
-  # What differs for jobs in the tests of an application.
+  # Detects that jobs run in an application's tests, and chooses the client for their limits there.
   # @api private
   module JobTests
     @mutex = Mutex.new
@@ -17,22 +17,25 @@ module Portalock
         @parallel = true
       end
 
-      # The variable is that of the gem parallel_tests.
-      # @return [Boolean] whether other processes run tests too, in whose databases the same ids mean other records
+      # The gem parallel_tests sets TEST_ENV_NUMBER.
+      # @return [Boolean] whether other processes run tests too. They have databases of their own, so the same record id
+      #   in a job's key means another record there
       def parallel? = @parallel || (ENV.key?("TEST_ENV_NUMBER") && named?)
 
-      # @return [Boolean] whether the environment is that of tests
+      # @return [Boolean] whether the application's environment is named "test"
       def named? = environment == "test"
 
-      # A console in production may run jobs inline too, and needs the real limit.
+      # Returns whether tests can run in this environment. In others, such as production, a console may run jobs inline
+      # too, and those jobs need the real limit.
       def possible? = [nil, "test", "development"].include?(environment)
 
-      # @return [Boolean] whether Sidekiq keeps its jobs in the process, or runs them at once
+      # @return [Boolean] whether Sidekiq::Testing is in its fake mode or its inline mode
       def sidekiq? = defined?(::Sidekiq::Testing) ? ::Sidekiq::Testing.fake? || sidekiq_inline? : false
 
       def sidekiq_inline? = defined?(::Sidekiq::Testing) ? ::Sidekiq::Testing.inline? : false
 
-      # @return [Client] the default client, or one in memory if that has no server, or shares it with other tests
+      # @return [Client] the default client; or a client in memory, if the server cannot be used or parallel tests would
+      #   share it
       def client
         default = Portalock.client
         @mutex.synchronize do

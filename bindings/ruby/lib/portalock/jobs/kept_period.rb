@@ -1,9 +1,10 @@
 # frozen_string_literal: true
 
 module Portalock
-  # The rest of an interrupted job's period. A period keeps every job out of its lock, even the job that has begun it.
-  # So an interrupted job gives its period back, and stores the rest at a second lock, which keeps only the other jobs
-  # out. A job uses that lock only while it holds the first one, so nobody can start in between.
+  # Keeps the rest of an interrupted job's period of +hold_at_least+. A period keeps every job out of its lock, even the
+  # job that began it, which then could not resume. So an interrupted job gives its period back, and stores the rest at
+  # a second lock, <tt>NAME-interrupted</tt>, which keeps only the other jobs out. A job uses the second lock only while
+  # it holds the first, so no other job can start in between.
   # @api private
   class KeptPeriod
     # @param place [JobPlace] the place that the job has just been granted
@@ -15,8 +16,8 @@ module Portalock
       @is_own = false
     end
 
-    # @return [Locked, nil] why the job must not run, if another job has kept a period
-    # @raise [Error] the server does not tell now, and a later try may succeed
+    # @return [Locked, nil] why the job must not run, if the second lock has the period of another job
+    # @raise [Error] the second lock cannot be read now, and a later try may succeed
     def obstacle
       holder = second_place.probe(@client, JobPlace::PATIENCE).first or return
       @is_own = holder.label&.end_with?(JobPlace.label_ending(@job))
@@ -29,15 +30,16 @@ module Portalock
       warn_of("cannot be read", e)
     end
 
-    # Removes the job's own period from the second lock. The job has a new one at the first lock, and an operator who
-    # evicts that expects the next job to run.
+    # Removes the job's own period from the second lock when the job resumes. The job now has a new period at the first
+    # lock, and an operator who evicts the new period expects the next job to run.
     def remove
       @client.evict(second_place.name) if @is_own
     rescue Error => e
       warn_of("stays at #{second_place.name.inspect} until its end", e)
     end
 
-    # Stores the rest of the period. This does not wait long, because the worker may be shutting down.
+    # Stores the rest of the period at the second lock. Waits for at most a second, because the worker may be shutting
+    # down.
     def store
       rest = @ends - now
       return unless rest.positive?
@@ -54,7 +56,7 @@ module Portalock
 
     def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
-    # No work runs under this lock, so it needs neither a token nor a reservation.
+    # No job runs under the second lock, so it needs neither a fencing token nor +reconnect+.
     def second_place(period = 0)
       options = { hold_at_least: period, linger: false, fencing: false, reconnect: false }
       JobPlace.new(@place.limit, "#{@place.name}-interrupted", 1, **options)

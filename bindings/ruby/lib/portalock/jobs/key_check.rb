@@ -3,8 +3,9 @@
 require_relative "delivery"
 
 module Portalock
-  # Warns if the key of a plain Sidekiq job depends on an argument that later middleware changes. If that middleware
-  # decrypts, each job has had a key of its own, and the limit has not applied.
+  # Warns if the key of a plain Sidekiq job depends on an argument that later middleware changes. For example, if that
+  # middleware decrypts the argument, the key comes from the encrypted text. Each job then has a different key, and the
+  # limit does not apply.
   # @api private
   class KeyCheck
     include Opaque
@@ -13,21 +14,22 @@ module Portalock
               "Move the limits after that middleware: chain.insert_after(ThatMiddleware, Portalock::SidekiqMiddleware)"
     private_constant :WARNING
 
-    # The names of the classes that have been checked. A key may be costly, so this computes it again for only one job.
+    # The names of the job classes that have been checked. Computing a key may be costly, so the check computes it again
+    # for only one job of each class.
     @checked = {}
 
     class << self
       attr_reader :checked
     end
 
-    # @param places [Array<JobPlace>] what the job has got for these arguments
+    # @param places [Array<JobPlace>] the places that were computed from these arguments
     def initialize(job, arguments, places)
       @job = job
       @arguments = Delivery.copy(arguments) unless checked?
       @places = places
     end
 
-    # @param arguments [Array] what +perform+ gets
+    # @param arguments [Array] the arguments as +perform+ gets them, after all middleware
     def verify(arguments)
       return if checked? || arguments == @arguments
 
@@ -39,7 +41,8 @@ module Portalock
 
     def checked? = KeyCheck.checked.key?(@job.class.name)
 
-    # A key that fails or is nil now was written for the arguments as they are stored.
+    # Returns whether the changed arguments give another key. If the key's proc now raises or gives nil, it was written
+    # for the arguments as they are stored, and needs no warning.
     def changes?(place, arguments)
       key = place.limit.key_for(@job, arguments)
       !JobKey.incomplete?(key) && !place.name.end_with?(JobKey.lock_name("", key))

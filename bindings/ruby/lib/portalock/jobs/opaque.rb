@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # For what the gem keeps in a job's instance variables. Loggers and error reporters follow those, and would find the
-  # job's payload, or the job itself again.
+  # Hides the contents of an object that the gem stores in a job's instance variables. Loggers and error reporters dump
+  # those variables, and would otherwise print the job's payload, or follow a reference back to the job.
   # @api private
   module Opaque
     def as_json(*) = nil

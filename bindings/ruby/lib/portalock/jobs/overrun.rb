@@ -3,11 +3,11 @@
 require "timeout"
 
 module Portalock
-  # Raised in a job that exceeds its +hold_at_most+ with <tt>on_overrun: :interrupt</tt>. It is no StandardError, so a
-  # <tt>rescue => e</tt> in the job does not go on without the lock. The job then fails with {Lost}.
+  # Raised in a job that exceeds its +hold_at_most+ with <tt>on_overrun: :interrupt</tt>. It is not a StandardError, so
+  # that a <tt>rescue => e</tt> in the job cannot catch it and go on without the lock. The job then fails with {Lost}.
   class Overrun < Exception # rubocop:disable Lint/InheritException
-    # How the libraries of 0.6.0 and 0.7.0 report the time limit. They lack pl_hold_reached_limit, and their reason,
-    # +:evicted+, also stands for an operator's eviction.
+    # The message by which the C libraries of 0.6.0 and 0.7.0 report the time limit. Only the message can tell there:
+    # they lack pl_hold_reached_limit, and their reason +:evicted+ also stands for an operator's eviction.
     LOSS = /\Athe lock was lost: the hold has reached its limit of \d+ ms \(hold_at_most\)/
     private_constant :LOSS
 
@@ -25,10 +25,10 @@ module Portalock
     # @api private
     def self.after(seconds, job_id, &)
       message = "the job #{job_id} has exceeded its hold_at_most, and was interrupted"
-      # A timeout of 0 would never end.
+      # The deadline may have passed already, and for Timeout.timeout, 0 means no limit.
       ::Timeout.timeout([seconds, 0.001].max, self, message, &)
     rescue self => e
-      # Another message belongs to a job that runs this one inline.
+      # An Overrun with another message is meant for an outer job that runs this job inline, and has to reach it.
       e.message == message ? raise(Lost, message) : raise
     end
   end

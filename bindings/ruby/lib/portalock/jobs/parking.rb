@@ -5,30 +5,35 @@ require_relative "parking_watch"
 require_relative "running_jobs"
 
 module Portalock
-  # The way of one job of Sidekiq through the lines of its places. It decides only the order: the locks keep the limit.
-  # So a job goes on without its lines when they cannot be used.
+  # Parks one Sidekiq job while its places are taken, and keeps it in order with the other parked jobs.
+  #
+  # The parked jobs of one lock name form a *line*, and each has a *turn*: its sequence number. To *call* a parked job
+  # is to choose it to run next, which moves it back into its Sidekiq queue. Lines decide only the order, and the locks
+  # enforce the limit. So a job goes on without its lines when they cannot be used.
   # @api private
   class Parking
-    # The field of a job that has changed its line.
+    # The payload field that marks a job which has moved from the line of one of its limits to that of another.
     MOVED = "portalock_moved"
-    # The field of a job that a shutdown has interrupted.
+    # The payload field that marks a job which had started when a shutdown interrupted it.
     STARTED = "portalock_started"
-    # For how many seconds a job with several limits waits for an older one that has been called too.
+    # For how many seconds a called job with several limits waits for an older job to start, if both were called.
     PATIENCE = 0.3
-    # The watch finds the end of a period by itself if that is more than so many seconds away.
+    # If more than this many seconds of a period are left when its job ends, the job plans no review of the line. The
+    # regular reviews of {ParkingWatch} then find the end of the period in time.
     SHORT_PERIOD = 0.5
     private_constant :MOVED, :STARTED, :PATIENCE, :SHORT_PERIOD
 
-    # @return [JobPlace, nil] the place whose line has called the job
+    # @return [JobPlace, nil] the place for which this job was called, that is, chosen from the parked jobs to run next
     attr_reader :called_for
 
-    # Passes the call on for a job that has ended before {SidekiqMiddleware}. Its line would wait for it.
+    # For a called job that has ended before it reached {SidekiqMiddleware}: calls the next parked job instead. The line
+    # would otherwise wait for the ended job to start.
     def self.abandon(payload, queue)
       new(payload, ParkingScript.text(queue.to_s)).leave_former_line if payload[ParkingLine::LINE]
     end
 
-    # Like Sidekiq, this also counts an error that a job has made of the shutdown.
-    # @return [Boolean] whether Sidekiq enqueues a job again that has ended with this error
+    # Like Sidekiq, this also counts an error that the job has raised with Sidekiq::Shutdown among its causes.
+    # @return [Boolean] whether this error is an interruption, after which Sidekiq enqueues the job again
     def self.interruption?(error)
       iteration?(error) || Enumerator.produce(error) { _1&.cause }.first(16).any?(::Sidekiq::Shutdown)
     end
@@ -36,7 +41,7 @@ module Portalock
     def self.iteration?(error) = defined?(::Sidekiq::Job::Interrupted) && error.is_a?(::Sidekiq::Job::Interrupted)
 
     # @param payload [Hash] the job as it was fetched
-    # @param live [Hash] the job as middleware has it
+    # @param live [Hash] the payload that the middleware chain passes on, and may have changed
     def initialize(payload, queue, live = payload)
       @payload = payload
       @live = live
@@ -45,11 +50,13 @@ module Portalock
       @lines = {}
       @standings = {}
       @called_for = @narrowest = @heir = nil
-      # The line in which it was parked, until it turns out to be one of its present lines.
+      # The name of the line in which the job was parked before. {#arrive} clears this if the job still needs a place of
+      # that line. Otherwise {#leave_former_line} has to tell the line.
       @former = payload[ParkingLine::LINE]&.first
     end
 
-    # Returns whether the job is parked, because others have waited longer for one of its places.
+    # Registers the job with the lines of its places, and parks it if other jobs have waited longer for one of them.
+    # Returns whether the job is parked.
     def arrive(places)
       @narrowest = places.min_by(&:to)
       @former = nil if places.any? { |place| place.name == @former }
@@ -60,19 +67,21 @@ module Portalock
       end
     end
 
-    # Whether the job was called only to see whether its limit has changed, so that no place is about to be free.
+    # Returns whether the job was called only to find out whether a deployment has changed its limit. In that case no
+    # place is about to become free, so waiting is useless.
     def rechecks? = @standings[@called_for] == "rechecked"
 
     def started_before? = @payload.key?(STARTED) || @payload.key?("retry_count")
 
-    # Returns whether the job is parked. If its server is away, only one that has waited in a line is.
+    # Parks the job after it has failed to get this place, and returns whether it is parked. If the failure is an outage
+    # and not a busy lock, only a job that was called from a line is parked.
     def park(place, error) = error.is_a?(Busy) || @called_for ? enter(place) : false
 
-    # Leaves the line that has called the job, and passes the call on.
+    # Leaves the line that has called this job, and lets that line call the next parked job instead.
     def leave = quit(calls: true)
 
-    # Passes the call on if the job takes no place of the line that it comes from: its limit was changed or removed, or
-    # it has ended before it came to its limits.
+    # Calls the next parked job of the line that this job comes from, if this job will take no place there. That happens
+    # if its limit was changed or removed, or if it has ended before its limits were applied.
     def leave_former_line
       return unless @former
 
@@ -81,12 +90,12 @@ module Portalock
       safely { line.call if line.leave(@turn) }
     end
 
-    # Yields for the job, and then calls the next one for each place. That comes before the release, so that the
-    # {ParkingWatch} never sees a free place for which a call is still to come.
+    # Yields to run the job, and then calls the next parked job for each place. The call comes before the release.
+    # Otherwise {ParkingWatch} could see the free place first, and call a second job for it.
     def running(places, &)
       quit
       leave_former_line
-      # The next job may be a reader too.
+      # A shared place has room for more readers, so call the next parked job now. It may be a reader too.
       places.select(&:shared?).each { |place| safely { line(place).call } }
       began = now
       RunningJobs.track(self, &)
@@ -97,17 +106,20 @@ module Portalock
       interrupted ? keep_places(places) : call_next(places, now - (began || now))
     end
 
-    # If Sidekiq interrupts the job, another worker can fetch it before this one learns of that.
+    # Stores the job's turn on the server when the worker begins to shut down. After Sidekiq has interrupted the job it
+    # would be too late: another worker can fetch the job before this worker learns of the interruption.
     def keep_turn = @turn && safely { ParkingLine.new("").keep_turn(@turn, jid) }
 
-    # Active Job retries and resumes a job as a new job of Sidekiq, which is to inherit the turn.
-    # @param at_once [Boolean] whether the new job goes first without its delay, as after a shutdown
+    # Active Job retries or resumes a job by pushing a new Sidekiq job. This announces that new job, the *heir*, so that
+    # {#bequeath} gives it this job's turn.
+    # @param at_once [Boolean] true to park the new job at once and skip its delay, as after a shutdown
     def expect_heir(at_once:)
       @heir = at_once ? :parked : :scheduled if @turn
     end
 
-    # Changes a payload that is about to be pushed, if it is that new job. Its id may be encrypted, so the class tells.
-    # @return [Boolean] whether it has to be parked instead
+    # Gives this job's turn to a payload that is about to be pushed, if that is the retry or continuation that
+    # {#expect_heir} has announced. The id of Active Job may be encrypted in the payload, so this compares the classes.
+    # @return [Boolean] whether the payload has to be parked instead of pushed
     def bequeath(payload)
       return false unless @heir && payload["wrapped"].to_s == @payload["wrapped"]
 
@@ -128,7 +140,8 @@ module Portalock
     def ask_lines(places)
       places.each do |place|
         @turn, @standings[place], has_run = line(place).arrive(@turn, jid)
-        # The server forgets this after a day, and a job can be parked for longer.
+        # Note in the payload that the job has run before. The server remembers that for only a day, and a job can be
+        # parked for longer.
         @payload[STARTED] = true if has_run
       end
       @called_for = @standings.key("called") || @standings.key("rechecked")
@@ -136,20 +149,22 @@ module Portalock
 
     def keep_places(places) = places.each { |place| safely { line(place).interrupt(@turn, jid) } }
 
-    # Returns whether the error is an interruption. For an iterable job, Sidekiq then pushes the live hash to the end of
-    # the queue.
+    # Returns whether the error is an interruption. Sidekiq pushes the live payload of an interrupted iterable job to
+    # the end of the queue, so this changes that payload to keep the job's turn.
     def prepare_return(error)
       @live.replace(in_own_turn(@payload.merge(STARTED => true, "queue" => @queue))) if Parking.iteration?(error)
       Parking.interruption?(error)
     end
 
-    # With the fields of a parked job, {Reparking} parks a job that is pushed, and so keeps its turn.
+    # Returns the payload with this job's turn, and with the fields of a job that is parked under its smallest limit.
+    # When such a payload is pushed, {Reparking} parks it instead, so the job keeps its position.
     def in_own_turn(payload)
       line = ParkingLine.new(@narrowest.name, @narrowest.to, payload["queue"].to_s)
       line.as_parked(payload).merge(ParkingLine::TURN => @turn)
     end
 
-    # A job that is called before the end of a period would wait for it in a thread that other jobs need.
+    # Calls the next parked job for each place, unless a period of +hold_at_least+ still occupies the place. A job that
+    # is called too early would wait for the end of the period in a thread that other jobs need.
     def call_next(places, took)
       places.each do |place|
         left = place.period - took - Vacancy::SOON
@@ -161,14 +176,15 @@ module Portalock
 
     def join_others(places) = places.sort_by(&:to).any? { |place| @standings[place] == "behind" && store(place) }
 
-    # An older job with the same limits can be in another line, or be called at the same time. Returns whether this
-    # one is parked again, so as not to overtake it.
+    # Keeps a called job with several limits from overtaking an older job, which may be parked in the line of another
+    # limit, or be called at the same time. Returns whether this job is parked again for that reason.
     def give_way(places)
       deadline = now + PATIENCE
       loop do
-        # Twice, because the other job can change its line between two looks.
+        # Ask each line twice, because the older job can move from one line to another between two questions.
         older = (places * 2).to_h { |place| [line(place).older(@turn), place] }
-        line(@called_for).arrive(@turn, jid) # Without a sign, the call would count as lost.
+        # Report that this job is still alive. Otherwise the line would presume its worker dead, and call the next job.
+        line(@called_for).arrive(@turn, jid)
         return enter(older["parked"]) if older["parked"]
         return false unless older["called"]
         return enter(older["called"]) if now > deadline
@@ -180,17 +196,20 @@ module Portalock
     def enter(place)
       moves = @called_for && @called_for != place
       safely { store(place, moved: moves) }.tap do |parked|
-        # Its own line has ended the call, and may have made the next one already.
+        # Parking the job in the line that called it has ended that call. The line may have called the job again since,
+        # and +quit+ must not end the new call.
         @called_for = nil if parked && !moves
-        # Otherwise jobs with two limits could push each other from one line to the other without end.
+        # A job that moves to another line calls the next job of its old line, but only at its first move. Otherwise
+        # jobs with two limits could push each other from one line to the other without end.
         moves && !@payload[MOVED] ? leave : quit
       end
     end
 
     def store(place, moved: false)
-      # The place may have become free since the attempt.
+      # The place may have become free since the job tried to get it, so the line may need a review at once.
       if line(place).park(moved ? @payload.merge(MOVED => true) : @payload, @turn)
-        # Lines with periods need no running job, so they can arise faster than one thread looks at them.
+        # A period occupies a place without a running job, so lines with periods can arise faster than the one thread of
+        # {ParkingWatch} can review them. The job's own thread reviews such a line.
         place.period.positive? ? ParkingWatch.look_at(line(place)) : ParkingWatch.wake
       end
       true

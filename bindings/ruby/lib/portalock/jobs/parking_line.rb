@@ -4,19 +4,25 @@ require "securerandom"
 require_relative "parking_script"
 
 module Portalock
-  # The Sidekiq jobs that are parked for the places of one name. The Lua files in +parking+ have the rules.
+  # A *line*: the Sidekiq jobs that are parked because they wait for a place of the same lock name. Each job has a
+  # *turn*, its sequence number. To *call* a job is to choose it to run next, and to *review* a line is to check whether
+  # a job can be called. The rules are in the Lua files of the folder +parking+.
   # @api private
   class ParkingLine
-    # The fields that a parked job gets: its number in all lines, its line, and since when it waits.
+    # The payload fields of a parked job: its sequence number, which is unique across all lines; its line's name and
+    # number of places; and the time since which it waits.
     TURN = "portalock_turn"
     LINE = "portalock_line"
     SINCE = "portalock_since"
-    # In seconds. Less than any client waits before it repeats a request.
+    # A reply within this many seconds shows that the request was sent only once, because every Redis client waits
+    # longer before it repeats a request.
     QUICK = 0.1
     private_constant :QUICK
 
-    # Claims lines that have to be looked at.
-    # @return [Array] the lines to review, the resting ones to check, and the seconds until the next review, if any
+    # Takes the lines that are due, so that no other worker handles them at the same time. A line is *resting* while
+    # periods of +hold_at_least+ occupy all its places, and no job runs in them.
+    # @return [Array] the lines to review, the resting lines whose periods have to be checked, and the seconds until the
+    #   next review, if one is planned
     def self.due
       lines, resting, wait = ParkingScript.run("due", "", [])
       resting = resting.map { |entry| ParkingScript.text(entry).partition(" ") }
@@ -26,7 +32,7 @@ module Portalock
 
     attr_reader :name, :places
 
-    # @param queue [String, nil] the queue of the job that the calls are about
+    # @param queue [String, nil] the Sidekiq queue of the job for which this object is used, if there is such a job
     def initialize(name, places = nil, queue = nil)
       @name = name
       @places = places
@@ -34,55 +40,61 @@ module Portalock
       @queues = [*queue]
     end
 
-    # @return [Array(Integer, String, Boolean)] the job's turn, whether it is "called", "rechecked", "behind" or
-    #   "first", and whether it was running when its worker shut down
+    # Registers a job that a worker has fetched. +steps.arrive+ in job_steps.lua explains the four strings.
+    # @return [Array(Integer, String, Boolean)] the job's turn; "called", "rechecked", "behind" or "first"; and whether
+    #   the job was running when its worker shut down
     def arrive(turn, jid) = run("arrive", turn, jid:).then { |drawn, standing, ran| [drawn.to_i, standing, ran == 1] }
 
-    # @return [String] where a job with an earlier turn is: "parked", "called" into this queue, or ""
+    # @return [String] "parked" if a job with an earlier turn is parked in this line, "called" if such a job was called
+    #   into the same Sidekiq queue, or else ""
     def older(turn) = run("older", turn)
 
-    # @return [Hash] the payload as this line stores it, but without a turn
+    # @return [Hash] the payload with the fields of a job that is parked in this line, except for its turn
     def as_parked(payload)
       fields = { "queue" => @queue, LINE => [name, places], SINCE => waits_since(payload) }
       payload.except(TURN, "enqueued_at", "at").merge(fields)
     end
 
-    # @return [Boolean] whether the line has to be looked at now
+    # Parks the job.
+    # @return [Boolean] whether the line has to be reviewed at once, because a place may be free for the job
     def park(payload, turn)
       payload = as_parked(payload)
       request = { payload: ::Sidekiq.dump_json(payload), since: payload[SINCE].to_s }
       with_receipt { |receipt| until_answered { run("park", turn, receipt:, **request) } } == 1
     end
 
-    # @return [Boolean] whether this line had called the job with this turn
+    # Tells the line to stop waiting for the job with this turn to start.
+    # @return [Boolean] whether this line had called that job
     def leave(turn) = run("leave", turn) == 1
 
-    # Calls the next job.
+    # Chooses the next parked job to run, and moves it towards the front of its Sidekiq queue.
     def call = run("call")
 
-    # Has the line reviewed in so many seconds at the latest.
+    # Plans a review of this line in this many seconds at the latest.
     # @return [Boolean] whether the line exists
     def look_in(seconds) = run("look", after: (seconds * 1000).ceil) == 1
 
-    # Lets a job that has no turn in its payload get this one again.
+    # Stores the turn under the job's id. If the job arrives again without a turn in its payload, it gets the stored
+    # one.
     def keep_turn(turn, jid) = run("keep_turn", turn, jid:)
 
-    # Keeps the place for a job that Sidekiq has put back into its queue.
+    # Records that Sidekiq has put an interrupted job back into its queue, so that no parked job overtakes it.
     def interrupt(turn, jid) = run("interrupt", turn, jid:)
 
-    # Renews the jobs, and forgets calls that have come to nothing.
-    # @return [Array] the queues with stuck calls, then the number of places and the version if a job could be called.
-    #   It is empty if the line has ended
+    # Postpones the parked jobs in Sidekiq's schedule when that is due, and stops waiting for called jobs that were lost
+    # with their workers.
+    # @return [Array] the names of the queues in which called jobs do not start. If another job could be called, the
+    #   number of places and the line's version follow. The array is empty if the line has no jobs left
     def review(uptime) = run("review", uptime: (uptime * 1000).round)
 
-    # Calls jobs for the free places, unless the line has changed since the {#review} with this +version+.
-    # @param first_end [Float, nil] the seconds until a period ends
-    # @param rests [Boolean] whether only periods have the places
+    # Calls parked jobs for the +free+ places, unless the line has changed since {#review} returned this +version+.
+    # @param first_end [Float, nil] the seconds until the first period of +hold_at_least+ ends in one of the places
+    # @param rests [Boolean] whether periods occupy all places, and no job runs in them
     def settle(version, free:, first_end: nil, rests: false)
       run("settle", version:, free:, first_end: first_end && (first_end * 1000).ceil, rests:)
     end
 
-    # Has a resting line reviewed.
+    # Plans a review at once for a line whose places were all occupied by periods, because one of those may be gone.
     def wake = run("wake")
 
     def run(step, turn = nil, **request)
@@ -91,7 +103,8 @@ module Portalock
 
     private
 
-    # In milliseconds. The time before a retry was no wait for a place.
+    # Returns since when the job waits for a place, as a Unix time in milliseconds. A retried job starts to count anew,
+    # because it did not wait for a place before its retry.
     def waits_since(payload)
       since = payload[SINCE]
       return since if since && since >= milliseconds(payload["retried_at"] || payload["failed_at"] || 0)
@@ -102,7 +115,8 @@ module Portalock
     # Sidekiq 8 writes milliseconds, and earlier versions write seconds.
     def milliseconds(time) = time.to_f > 1e11 ? time.to_i : (time.to_f * 1000).to_i
 
-    # The receipt keeps a repeated request from parking the job twice. After a quick answer no copy is still on its way.
+    # Yields a random id, the *receipt*, by which the server recognizes a repeated request and does not park the job
+    # twice. After a quick reply no repetition can be on its way, so the receipt is deleted at once.
     def with_receipt
       receipt = SecureRandom.hex(8)
       began = Process.clock_gettime(Process::CLOCK_MONOTONIC)
@@ -112,10 +126,11 @@ module Portalock
     def drop(receipt)
       ::Sidekiq.redis { |redis| redis.zrem(ParkingScript::RECEIPTS, receipt) }
     rescue StandardError
-      nil # The job is parked, and the receipt expires.
+      nil # The job is parked anyway, and the server lets the receipt expire.
     end
 
-    # Without an answer the job may be parked, so it must neither run nor be enqueued again.
+    # Repeats the block until Sidekiq's Redis answers. A request without a reply may have parked the job, so until then
+    # the job must neither run nor be enqueued again.
     def until_answered
       yield
     rescue StandardError => e

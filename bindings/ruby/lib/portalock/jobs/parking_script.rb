@@ -4,7 +4,7 @@ require "digest"
 require "json"
 
 module Portalock
-  # Runs the script in the folder +parking+ on Sidekiq's own Redis, with every key that it touches.
+  # Runs the Lua script in the folder +parking+ on Sidekiq's own Redis, and passes it every key that it touches.
   # @api private
   module ParkingScript
     PARTS = %w[request agenda schedule queue line job_steps watch_steps backlog_steps].freeze
@@ -17,7 +17,8 @@ module Portalock
     private_constant :PARTS, :TEXT, :HASH
 
     class << self
-      # @param queues [Array<String>] the queues of the line that the caller knows. The others are added to it
+      # @param queues [Array<String>] the Sidekiq queues in which the caller knows this lock name to have parked jobs.
+      #   If the script reports more, they are appended to this array, and the step is repeated
       def run(step, name, queues, **request)
         loop do
           roles = roles(name, request[:jid])
@@ -30,12 +31,13 @@ module Portalock
         end
       end
 
-      # Clients tag replies with the encoding of the locale.
+      # Returns a reply as UTF-8. Redis clients tag replies with the encoding of the locale.
       def text(reply) = reply.dup.force_encoding(Encoding::UTF_8)
 
       private
 
-      # The keys without +parked+ are those of 0.4.0, whose workers may run beside this one.
+      # Returns the script's keys by their roles. The keys without +parked+ in their names must keep those names:
+      # workers of 0.4.0 use them too, and may run beside this worker.
       def roles(name, jid)
         {
           schedule: "schedule", lines: LINES, queues: QUEUES, resting: "portalock:parked:resting",
@@ -46,7 +48,8 @@ module Portalock
         }
       end
 
-      # Both names can have colons, so the length tells where the first one ends.
+      # The names of the queue and of the lock can both contain colons, so the last key has the length of the queue's
+      # name to keep them apart.
       def keys_of_queue(queue, name)
         ["queue:#{queue}", "portalock:parked:index:#{queue}", "portalock:parked:ready:#{queue}",
          "portalock:parked:order:#{queue.bytesize}:#{queue}:#{name}"]

@@ -5,14 +5,17 @@ require_relative "unserved_queues"
 require_relative "vacancy"
 
 module Portalock
-  # Calls parked jobs for the places that became free without a call: their worker was killed, their period is over, or
-  # the limit was raised. Each worker process has one thread for it, and they share the lines.
+  # The background thread that keeps parked jobs moving. Normally a job that ends *calls* the next job, that is, chooses
+  # it to run next. Nobody does so if a worker was killed, a period is over, or the limit was raised. So this thread
+  # *reviews* each *line* (the parked jobs of one lock name): it counts the free places, and calls jobs for them. Each
+  # worker process has one such thread, and the threads share the lines among them.
   # @api private
   module ParkingWatch
-    # The most seconds between two looks for a line that is due: while there are lines, and without any.
+    # The longest sleep, in seconds, before the thread asks again which lines are due: BUSY while jobs are parked, and
+    # IDLE while none are.
     BUSY = 0.1
     IDLE = 0.5
-    # How many seconds the holders have for their answers.
+    # For how many seconds a count of free places waits for the holders to answer.
     PATIENCE = 0.5
     WARN_EVERY = 60
     private_constant :BUSY, :IDLE, :PATIENCE, :WARN_EVERY
@@ -41,7 +44,8 @@ module Portalock
       end
 
       # Reviews a line in the calling thread.
-      # @return [String, nil] its version, if a holder is silent. The line is then left to the watch
+      # @return [String, nil] the line's version if a holder does not answer, or else nil. Only the background thread
+      #   goes on to deal with such a holder
       def look_at(line) = safely { review(line) }
 
       private
@@ -51,7 +55,7 @@ module Portalock
         loop { rest(safely { attend }&.clamp(0, BUSY) || IDLE) }
       end
 
-      # Returns the seconds until the next line is due, or nil without lines.
+      # Handles all lines that are due. Returns the seconds until the next line is due, or nil if there are no lines.
       def attend
         loop do
           lines, resting, wait = ParkingLine.due
@@ -62,8 +66,9 @@ module Portalock
         end
       end
 
-      # Only a job that waits for the place can get rid of a silent holder. It takes a worker's thread for that, so at
-      # most two of these lines call one: the line to which the watch has returned, and any other.
+      # Reviews these lines. Only a job that tries to take a place can get rid of a holder that does not answer, and
+      # that job occupies a worker's thread. So at most two lines with silent holders call a job: the line that is due
+      # in {SilentLines}, and one other at random.
       def round(lines)
         again = @silent.claim
         silent = look_at_all(again ? [ParkingLine.new(again), *lines].uniq(&:name) : lines)
@@ -75,13 +80,14 @@ module Portalock
         end
       end
 
-      # Returns the lines with silent holders, and their versions. Each uses up all the patience, so they wait together.
+      # Reviews the lines in parallel, because each silent holder costs the full PATIENCE. Returns the lines that have
+      # silent holders, with their versions.
       def look_at_all(lines)
         others = lines.drop(1).map { |line| Thread.new { look_at(line) } }
         lines.zip([look_at(lines.first), *others.map(&:value)]).to_h.compact
       end
 
-      # An operator may have evicted a period.
+      # Plans a review if periods no longer occupy all places of this line. An operator may have evicted a period.
       def check(line)
         found = count(line.name, line.places)
         line.wake if found && !found[:rests]
@@ -95,7 +101,7 @@ module Portalock
         stuck&.each { |queue| safely { UnservedQueues.check(ParkingScript.text(queue)) } }
         return unless places
 
-        # Unknown is not free, so no job is called without a count.
+        # If the lock server gives no count, all places may be taken, so no job is called.
         line.settle(version, **(count(line.name, places) || { free: 0 }))
         @silent.delete(line.name)
         nil
@@ -103,8 +109,9 @@ module Portalock
         version
       end
 
-      # Returns nil while the lock server fails. The jobs of all lines still have to be renewed then, so the watch
-      # spends at most half of its time on such probes.
+      # Asks the lock server how many places are free. Returns nil while that server fails. The parked jobs of all lines
+      # still have to be postponed in Sidekiq's schedule then. So after a failure this asks nothing for a while, and the
+      # thread spends at most half of its time waiting for that server.
       def count(name, places)
         return if now < @probes_from
 

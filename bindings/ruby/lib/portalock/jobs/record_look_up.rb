@@ -3,8 +3,8 @@
 require_relative "shard"
 
 module Portalock
-  # How Active Job has looked up one record, so that a reload reads the same row: on the same shard, without default
-  # scopes, and through the application's own locator or +find+.
+  # Remembers how Active Job has looked up one record, so that a reload reads the same row: on the same shard, without
+  # default scopes, and through the application's own locator or +find+.
   # @api private
   class RecordLookUp
     UNKNOWN_SHARD = "%s.find has given no fresh record, and its shard is unknown. So a job's argument is not " \
@@ -14,7 +14,7 @@ module Portalock
     # @return [Hash] the changes that the record's own callbacks have made at the look-up, such as defaults
     attr_reader :changes
 
-    # Has to run where the look-up has run, while its shard is still the current one.
+    # Has to run directly after Active Job's look-up, while the record's shard is still the current one.
     # @param id [String] the record's global id
     def initialize(record, id)
       @record = record
@@ -27,12 +27,13 @@ module Portalock
     def repeat
       @shard.visit { look_up(::GlobalID.parse(@id)) } || @record
     rescue ::ActiveRecord::RecordNotFound
-      @record # The job runs with the copy that it has, as it would without a limit.
+      @record # The record is deleted. The job runs with its earlier copy, as it would without a limit.
     end
 
     private
 
-    # An application's own locator or +find+ may choose a shard, or preload. A plain reload would do neither.
+    # Uses the application's own locator or +find+ if there is one, because that may choose a shard or preload
+    # associations. A plain reload would do neither.
     def look_up(id)
       return ::GlobalID::Locator.locate(id) if own_locator?(id)
       # Before Rails 7, +reload+ is unscoped, and calls the model's +find+.
@@ -49,8 +50,9 @@ module Portalock
 
     def own_find?(model) = model.method(:find).owner != ::ActiveRecord::Base.method(:find).owner
 
-    # A +find+ that answers from a cache, or that hides a cancelled record, gives no fresh values. A plain reload does,
-    # but must not read another shard than that +find+ would.
+    # Reloads through the model's own +find+. If that +find+ answers from a cache, or no longer finds the record (say, a
+    # cancelled order), it gives no fresh values. A plain reload is the fallback, but only if it is sure to read the
+    # same shard as +find+ would.
     def find_again(id)
       copy, pools = locate(id)
       return reload_with { copy } if copy.is_a?(::ActiveRecord::Base) && pools.any?
@@ -73,8 +75,8 @@ module Portalock
 
     def reload_unscoped = reload_with { |query| @record.class.unscoped(&query) }
 
-    # Calls +reload+ with the block in place of its query. So a record that a callback has memoized becomes fresh, and a
-    # model's own +reload+ still resets what it has computed.
+    # Calls the record's +reload+, with the block in place of the query. The object stays the same, so a callback that
+    # has memoized the record sees the fresh values. A model that overrides +reload+ still resets what it has computed.
     def reload_with
       @record.define_singleton_method(:_find_record) { |*options| yield -> { super(*options) } }
       @record.reload

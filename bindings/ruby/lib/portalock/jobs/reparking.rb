@@ -3,15 +3,17 @@
 require_relative "parking_line"
 
 module Portalock
-  # The client middleware of a worker. It parks a job again that has come due, because no worker has renewed it or its
-  # line was lost. Sidekiq would put it behind all others in its queue, and would lose it if the server is full.
-  # An iterable or continuable job that a shutdown has interrupted takes the same way.
+  # The client middleware of a worker, which parks a job again when Sidekiq tries to enqueue it. A parked job comes due
+  # in Sidekiq's schedule if no worker has postponed it, or if the gem's keys were lost. Sidekiq would put the job
+  # behind all others in its queue, and would lose it if the server is full. This middleware also parks an iterable or
+  # continuable job that a shutdown has interrupted.
   # @api private
   class Reparking
     def call(_job_class, payload, _queue, _pool)
       return false if parked?(payload) && park(payload)
 
-      # A retry of Active Job is a new job, so other middleware has to see it first, for example to encrypt it.
+      # A retry of Active Job is a new Sidekiq job. The other client middleware has to see it before it is parked, for
+      # example to encrypt it.
       parking = SidekiqExecution.current&.parking
       pushed = yield
       parking && parked_as_heir?(parking, pushed) ? false : pushed
@@ -19,10 +21,12 @@ module Portalock
 
     private
 
-    # Other middleware may have stopped the push.
+    # Parks the payload if it continues the running job after a shutdown, and returns whether it did. The payload is not
+    # a hash if other middleware has stopped the push.
     def parked_as_heir?(parking, payload) = payload.is_a?(Hash) && parking.bequeath(payload) && park(payload)
 
-    # A retry has the fields of its line too, but has been in a queue since.
+    # Returns whether this is the payload of a parked job. The retry of a job that was once parked has the field LINE
+    # too, but it has been in a queue since, and so has +enqueued_at+.
     def parked?(payload) = payload[ParkingLine::LINE] && !payload.key?("enqueued_at") && !payload.key?("at")
 
     def park(payload)

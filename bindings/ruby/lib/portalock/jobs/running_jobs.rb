@@ -15,7 +15,8 @@ module Portalock
         @mutex.synchronize { @parkings.delete(parking) }
       end
 
-      # Stops at the first failure, so that a server that is down does not hold up the shutdown for each job.
+      # Stores each running job's position among the parked jobs, so that an interrupted job resumes before them. Stops
+      # at the first failure, so that a server that is down does not delay the shutdown once for each job.
       def keep_turns = @mutex.synchronize { @parkings.dup }.all?(&:keep_turn)
     end
   end

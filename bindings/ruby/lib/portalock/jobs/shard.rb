@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 module Portalock
-  # The shard that a model of Active Record uses at one moment.
+  # Remembers which shard a model of Active Record uses at one moment, so that a later query can go to the same shard.
   # @api private
   class Shard
     def initialize(model)
@@ -27,14 +27,16 @@ module Portalock
     # Rails has shards from 6.1 on.
     def current_of(model) = (model.current_shard if model.respond_to?(:current_shard))
 
-    # Prefers the present role, because a replica that was used earlier may still lag. Not every shard has every role.
+    # Returns the database role for the query. Prefers the current role, because a replica that was used earlier may
+    # still lag. Falls back to the remembered role, because not every shard has every role.
     def role = pool?(@model.current_role, @name) ? @model.current_role : @role
 
     def pool?(role, shard)
       @model.connection_handler.retrieve_connection_pool(@model.connection_specification_name, role:, shard:)
     end
 
-    # Switches the same models as the application did. A record's callbacks may read a database without this shard.
+    # Returns the class on which to switch the shard, so that the same models switch as when the application did it.
+    # Switching all models could fail: a record's callbacks may read a database that lacks this shard.
     def switched_class
       return ::ActiveRecord::Base if @is_of_all_models
 

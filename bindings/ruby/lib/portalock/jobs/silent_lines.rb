@@ -1,18 +1,20 @@
 # frozen_string_literal: true
 
 module Portalock
-  # The lines that have called a job because their holder was silent. That job only notes the silence, and a later one
-  # of the same line ends the holder's connection, which frees all its places. So the {ParkingWatch} returns to these
-  # lines without waiting until it has been through all others.
+  # Remembers the *lines* (the parked jobs of one lock name) that have sent a job to try for a place whose holder does
+  # not answer. That first attempt only records the silence. A later attempt on the same name ends the holder's
+  # connection, which frees all places held on it. So {ParkingWatch} returns to these lines soon, without waiting until
+  # it has been through all the others.
   # @api private
   class SilentLines
-    # The seconds between two returns to a line.
+    # After how many seconds {ParkingWatch} returns to a line whose holder does not answer.
     RETURN_AFTER = 2
     private_constant :RETURN_AFTER
 
     def initialize
       @mutex = Mutex.new
-      # By name, with the longest silence first.
+      # For each line's name, the monotonic time at which to return to it. The hash keeps the order of insertion, so the
+      # line whose holder has been silent longest comes first.
       @due_at = {}
     end
 
@@ -22,7 +24,7 @@ module Portalock
 
     def delete(name) = @mutex.synchronize { @due_at.delete(name) }
 
-    # @return [String, nil] the name of the line to return to now
+    # @return [String, nil] the name of the first line that is due. It is due again after RETURN_AFTER
     def claim = @mutex.synchronize { @due_at.find { |_, at| at <= now } }&.first&.tap { |name| add(name) }
 
     private

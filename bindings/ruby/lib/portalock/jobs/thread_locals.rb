@@ -1,14 +1,14 @@
 # frozen_string_literal: true
 
 module Portalock
-  # The thread-local values of the calling thread at one moment. Objects that are changed in place are not covered.
+  # A snapshot of the calling thread's thread-local values. It does not cover objects that are changed in place.
   # @api private
   class ThreadLocals
     def initialize
       @saved = read
     end
 
-    # Gives each one its saved value again, and removes the new ones.
+    # Gives each thread-local its saved value again, and removes the thread-locals that were added since the snapshot.
     def restore
       read.each do |store, values|
         saved = @saved.fetch(store)
@@ -37,11 +37,12 @@ module Portalock
       end
     end
 
-    # In Ruby's own stores, nil removes a value. For Rails, nil is a value, and hides the attribute's default.
+    # In Ruby's own stores, assigning nil removes a value. A Rails attribute needs a real deletion, because nil would
+    # hide the attribute's default.
     def delete(store, key) = store == :rails_attributes ? rails_state.delete(key) : write(store, key, nil)
 
-    # From Rails 7 on, the values of +thread_mattr_accessor+ are in the execution state. Its other entries have to stay:
-    # through them Rails finds what to reset after the job.
+    # From Rails 7 on, +thread_mattr_accessor+ keeps its values in Active Support's execution state, under keys that
+    # begin with +attr_+. The other entries must not be restored: Rails needs them to find what to reset after the job.
     def rails_attributes = rails_state.select { |key, _| key.to_s.start_with?("attr_") }
 
     def rails_state

@@ -1,7 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Warns of parked jobs whose queue no worker serves. They hardly show in its length, so nobody would notice them.
+  # Warns of parked jobs whose queue no worker serves. Parked jobs hardly show in the queue's length, so nobody would
+  # notice them otherwise.
   # @api private
   module UnservedQueues
     # The seconds between two checks of one queue.
@@ -12,7 +13,7 @@ module Portalock
     @checked_at = {}
 
     class << self
-      # @param queue [String] one that has not started a called job in time
+      # @param queue [String] a queue in which a formerly parked job has waited too long to be fetched
       def check(queue)
         return if !due?(queue) || served?(queue)
 

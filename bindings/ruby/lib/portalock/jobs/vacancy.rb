@@ -1,19 +1,20 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Tells from the holders of a line's places how many are free, and when to count again.
+  # Works out from the holders of a lock name's places how many places are free, and when to count them again.
   # @api private
   module Vacancy
-    # A place counts as free if its period ends within so many seconds. The called job waits for the rest in a worker's
-    # thread, so this is only about the time that it needs to get there.
+    # A place counts as free if its period ends within this many seconds. The next job waits for the rest of the period
+    # in a worker's thread, so this is only about as long as that job needs to reach a worker.
     SOON = 0.025
-    # The fewest seconds between two counts of a line whose periods end one after the other.
+    # The fewest seconds between two counts of the same places, even if their periods end in quick succession.
     RECOUNT = 0.05
-    # For how many seconds a job that has ended may still answer as a holder.
+    # For how many seconds a job that has ended may still answer as a holder. So a period that has ended less than this
+    # long ago is a reason to count again soon.
     RELEASE = 0.2
     private_constant :RECOUNT, :RELEASE
 
-    # @return [Hash] the keywords of {ParkingLine#settle}
+    # @return [Hash] the keyword arguments for {ParkingLine#settle}
     def self.of(holders, places)
       soon = Time.now + SOON
       holders = holders.reject { |holder| holder.period_only && holder.period_ends <= soon }

@@ -1,6 +1,8 @@
--- When the workers' watch threads have to look at which line.
+-- Plans when a worker has to review each *line* (the parked jobs of one lock name), to see whether one of its jobs can
+-- run. A line is *resting* while no job runs in its places, and periods of `hold_at_least` occupy all of them.
 
--- The milliseconds between two checks that the periods of a resting line are still there.
+-- The milliseconds between two checks that periods still occupy all places of a resting line. An operator may have
+-- evicted a period.
 local CHECK_EVERY = 55000
 
 local function look_by(at, line)
@@ -8,19 +10,22 @@ local function look_by(at, line)
   if not planned or at < tonumber(planned) then redis.call('zadd', keys.lines, digits(at), line) end
 end
 
--- The next time of something that recurs. Each line has its own phase, so that lines that began together spread out.
+-- Returns the next time for a task that recurs every `interval` milliseconds. The line's name sets the phase, so that
+-- lines which began together are not all due together.
 local function next_in_cycle(interval, line)
   return now + interval - (now + tonumber(redis.sha1hex(line):sub(1, 7), 16)) % interval
 end
 
--- A claim only puts the line off, so another worker takes over if this one dies.
+-- Takes up to `most` lines that are due from the sorted set `key`, for the calling worker. The lines stay in the set
+-- with a later time, so another worker takes them over if the calling worker dies.
 local function claim(key, most, next_time)
   local due = redis.call('zrangebyscore', key, '-inf', digits(now), 'limit', 0, most)
   for _, line in ipairs(due) do redis.call('zadd', key, digits(next_time(line)), line) end
   return due
 end
 
--- Returns the lines to review, the resting ones to check, and the milliseconds until the next review, if any.
+-- Returns the lines that are due for a review, the resting lines that are due for a check of their periods, and the
+-- milliseconds until the next review, if one is planned.
 local function claim_due()
   for _, line in ipairs(redis.call('zrange', keys.old_lines, 0, BATCH - 1)) do
     look_by(now, line)

@@ -1,5 +1,6 @@
--- The size of a backlog and the age of its first job. Deleted jobs at its front are forgotten first. If there are more than a
--- batch of them, the reply is empty, and the caller asks again.
+-- The steps of this file reply with the number of parked jobs, and the milliseconds that the first of them has waited.
+-- They first forget deleted jobs at the front. If those are more than BATCH, the reply is empty, and the caller asks
+-- again.
 
 local function backlog(size, since) return {size, math.max(now - (since or now), 0)} end
 

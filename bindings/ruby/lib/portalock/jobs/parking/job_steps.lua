@@ -1,20 +1,27 @@
--- The steps on the way of one job.
+-- The steps that a worker runs for one job. The job's *line* is the parked jobs of its lock name, and its *turn* is the
+-- sequence number that orders them. To *call* a parked job is to choose it to run next.
 
--- For how many milliseconds a receipt stays. A client repeats a request that has had no answer.
+-- For how many milliseconds the server keeps a *receipt*: the id of a request that has parked a job. A client repeats a
+-- request that got no reply, and the receipt keeps the job from being parked twice.
 local RECEIPTS_STAY = 600000
--- For how many seconds a job keeps its turn after its worker has shut down.
+-- For how many seconds the server remembers the turn of a job that was running when its worker shut down.
 local TURN_STAYS = 86400
 
 local function draw_turn()
   local turn = redis.call('incr', keys.turns)
-  -- The counter may have been lost, while jobs still have its turns. 0.4.0 can write 14 digits.
+  -- The counter is new, or it was lost while parked jobs still have its numbers. Starting from the clock keeps new
+  -- turns above those. A turn has to fit into 14 digits, because 0.4.0 cannot write more.
   if turn == 1 then turn = redis.call('incrby', keys.turns, digits(now * 10)) end
   return digits(turn)
 end
 
 local function is_earlier(other, turn) return other and tonumber(other) < tonumber(turn) end
 
--- Returns the job's turn, whether it is 'called', 'rechecked', 'behind' others, or 'first', and 1 if it ran at a shutdown.
+-- Runs when a worker has fetched a job. Returns three values:
+-- - the job's turn
+-- - 'called' if the job was chosen to run next, 'rechecked' if it was chosen only to find out whether its limit has
+--   changed, 'behind' if other jobs come before it, or else 'first'
+-- - 1 if the job was running when its worker shut down, or else 0
 function steps.arrive()
   local kept_turn = redis.call('get', keys.kept_turn)
   local turn, has_run = request.turn or kept_turn or draw_turn(), kept_turn and 1 or 0
@@ -29,7 +36,8 @@ function steps.arrive()
   return {turn, is_behind and 'behind' or 'first', has_run}
 end
 
--- Where an older job is: 'parked', 'called' into the same queue, or ''.
+-- Tells whether this line has a job with an earlier turn than the request's. Returns 'parked' if such a job is parked,
+-- 'called' if it was called into the same Sidekiq queue, or else ''.
 function steps.older()
   local _, stuck = count_calls()
   if is_earlier(first_turn(stuck), request.turn) then return 'parked' end
@@ -39,14 +47,14 @@ function steps.older()
   return ''
 end
 
--- Returns 1 if the line has to be looked at now.
+-- Parks the job. Returns 1 if the line has to be reviewed at once, because a place may be free for the job.
 function steps.park()
   if redis.call('zscore', keys.receipts, request.receipt) then return 1 end
   redis.call('zremrangebyscore', keys.receipts, '-inf', digits(now - RECEIPTS_STAY))
-  -- This fails before the job is parked if the user could not give the key an expiry.
+  -- If the Redis user may not run PEXPIRE, the script has to fail here, before it has parked the job.
   redis.call('pexpire', keys.receipts, RECEIPTS_STAY)
   local queue, turn = queues[request.queue], request.turn
-  -- Sidekiq may deliver a job twice. Each copy needs its own entry.
+  -- Sidekiq may deliver a job twice. If a parked copy has this turn already, the second copy needs a new turn.
   while not turn or find(queue, turn) do turn = draw_turn() end
   local is_news = state.places ~= digits(places) or calls[turn] or redis.call('zcount', queue.order, '-inf', '(' .. turn) == 0
   set('places', digits(places))
@@ -82,7 +90,8 @@ function steps.keep_turn()
   return 0
 end
 
--- Sidekiq has put the job back into its queue, so it counts as called. Another worker may have parked it already.
+-- Sidekiq has put an interrupted job back into its queue. Record the job as called, so that no parked job overtakes it.
+-- If another worker has parked the job already, or the line does not exist, run the step `call` instead.
 function steps.interrupt()
   steps.keep_turn()
   if not state.places or find(queues[request.queue], request.turn) then return steps.call() end

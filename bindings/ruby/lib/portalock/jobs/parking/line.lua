@@ -1,14 +1,18 @@
--- The state of the line: the turns of its jobs in each queue, and its calls.
+-- The state of one *line*: the parked jobs of one lock name. Each job has a *turn*, the sequence number that orders the
+-- line. A *call* chooses a parked job to run next, and lasts until that job starts.
 
--- After how many milliseconds a call counts as stuck in a queue that nobody serves.
+-- If a called job has not started after this many milliseconds, its Sidekiq queue counts as *stuck*: probably no worker
+-- serves it. The line then calls only jobs of other queues.
 local STUCK_AFTER = 5000
--- The milliseconds between two renewals of all jobs of a line.
+-- The milliseconds between two renewals of a line's jobs. A renewal postpones each job in Sidekiq's schedule, so that
+-- it does not come due while it is parked.
 local RENEW_EVERY = 300000
 
 local state = read_hash(keys.state)
 local places = tonumber(request.places or state.places or 1)
 
--- By the turn: the time of the call or of the job's arrival, and its queue. Without `is_seen`, the job is missing since then.
+-- The called jobs that have not started yet, by their turns. `at` is when the job was called, or when it arrived at a
+-- worker. If `is_seen` is false, `at` is when a review found that the job had left its Sidekiq queue.
 local calls = {}
 for turn, text in pairs(read_hash(keys.called)) do
   local at, seen, queue = text:match('^(%d+) (%d+) (.*)')
@@ -18,7 +22,8 @@ end
 -- Jobs that a worker of 0.4.0 has parked, each followed by its turn.
 local old_jobs = redis.call('zrange', keys.old_jobs, 0, BATCH - 1, 'withscores')
 
--- The caller cannot know the queues of a line in advance. It has to come again with their keys.
+-- The script needs the keys of every Sidekiq queue in which this line has jobs, but the caller cannot know those queues
+-- in advance. If some are missing, reply with their names, and the caller repeats the request with their keys.
 local undeclared = {}
 local function need(queue)
   if queue and not queues[queue] then undeclared[#undeclared + 1] = queue end
@@ -34,7 +39,8 @@ local function set(field, value)
   if value then redis.call('hset', keys.state, field, value) else redis.call('hdel', keys.state, field) end
 end
 
--- Makes a count of free places from before now worthless, and plans the next one.
+-- Records a change of the line, and plans a review by `look_at` at the latest. The new version makes `steps.settle`
+-- ignore a count of free places that a worker began before this change.
 local function changed(look_at)
   set('version', digits((state.version or 0) + 1))
   look_by(look_at, name)
@@ -55,7 +61,7 @@ local function end_call(turn)
   return true
 end
 
--- Returns the number of calls that are under way, and the queues in which others are stuck.
+-- Returns how many called jobs are still expected to start, and the set of queues in which called jobs are stuck.
 local function count_calls()
   local count, stuck = 0, {}
   for _, call in pairs(calls) do
@@ -64,7 +70,7 @@ local function count_calls()
   return count, stuck
 end
 
--- Returns the earliest turn outside the stuck queues, and its queue.
+-- Returns the turn of the earliest job that is not called yet, and its queue. Skips the queues in the set `stuck`.
 local function first_turn(stuck)
   local first, its_queue
   for _, queue in pairs(queues) do
@@ -86,7 +92,8 @@ local function enter(queue, job)
   schedule(queue, job)
 end
 
--- Calls jobs until so many calls are under way. Returns the turn of the last one.
+-- Calls parked jobs in the order of their turns, until `most` called jobs are expected to start. Returns the turn of
+-- the last job that it has called.
 local function call_up_to(most)
   local count, stuck = count_calls()
   local last
@@ -105,7 +112,8 @@ local function call_up_to(most)
   changed(now)
 end
 
--- Both releases draw turns from one counter. So the order is right as soon as the earliest of those jobs are taken over.
+-- Take over a batch of the jobs that a worker of 0.4.0 has parked. Both releases draw turns from one counter, so the
+-- order is right as soon as the earliest of those jobs are taken over.
 if #old_jobs > 0 then
   set('places', state.places or redis.call('hget', keys.old_state, 'places') or '1')
   places = tonumber(request.places or state.places)

@@ -1,9 +1,12 @@
--- A called job is *ready*, and stays in the schedule until there is room near the front of its queue. So the cost of a call
--- depends neither on the length of the queue nor on the number of lines.
+-- Moves *called* jobs, which are the parked jobs chosen to run next, into their Sidekiq queue. A called job is *ready*
+-- while it stays in the schedule and waits for room near the front of that queue. Because the script changes only the
+-- front, the cost depends neither on the length of the queue nor on the number of *lines* (the parked jobs of one lock
+-- name).
 
--- Called jobs go among this many at the front.
+-- A called job is inserted among this many jobs at the front of its Sidekiq queue.
 local FRONT = 32
--- Workers that shut down put their jobs back before all others. This many of them can hide a called job.
+-- A worker that shuts down puts its jobs back at the very front, which pushes called jobs further back. So `is_queued`
+-- searches this many more jobs before it gives up.
 local MOST_PUT_BACK = 2000
 
 local function ready_entry(turn) return turn .. ' ' .. name end
@@ -20,8 +23,8 @@ local function is_queued(queue, text)
   end
 end
 
--- How many jobs stay ahead of a new one: the called ones, and one more, so that lines do not keep all threads for themselves.
--- Sidekiq fetches from the end of the list.
+-- Returns how many jobs of `front` stay ahead of a newly called job: all up to the last called job, and one more, so
+-- that called jobs do not starve ordinary jobs. Sidekiq fetches from the end of the list.
 local function count_ahead(front)
   for i, payload in ipairs(front) do
     if is_marked(payload, TURN) then return math.min(#front - i + 2, #front) end
@@ -29,7 +32,7 @@ local function count_ahead(front)
   return math.min(1, #front)
 end
 
--- Moves ready jobs of any line into the queue, as long as there is room.
+-- Moves the queue's ready jobs, whatever their line, from the schedule into the queue while its front has room.
 local function feed(queue)
   local entries = redis.call('zrange', queue.ready, 0, FRONT - 1)
   if #entries == 0 then return end

@@ -1,10 +1,11 @@
--- The files of this folder form one script, which runs one step for the parked jobs of one lock name: its *line*.
--- `docs/internals/parking.md` describes the keys and the rules.
+-- The files of this folder form one script. Each run performs one step for one *line*: the jobs that are parked because
+-- they wait for a place of the same lock name. `docs/internals/parking.md` describes the keys and the rules.
 
 local request = cjson.decode(ARGV[1])
 local name = request.name
 
--- A namespace may go before each key, so the script builds none. The request says what each one is for.
+-- A Redis client with a namespace puts a prefix before each key that it passes, so the script builds no key names
+-- itself. `request.roles` says what each of the passed keys is for.
 local keys, queues = {}, {}
 for i, role in ipairs(request.roles) do keys[role] = KEYS[i] end
 for i, queue in ipairs(request.queues) do
@@ -12,21 +13,22 @@ for i, queue in ipairs(request.queues) do
   queues[queue] = {name = queue, list = KEYS[at + 1], index = KEYS[at + 2], ready = KEYS[at + 3], order = KEYS[at + 4]}
 end
 
--- A full server refuses a script only until its first write, and never refuses this one, which changes nothing. Jobs have
--- to keep moving there, because only their end frees memory.
+-- A server that is out of memory refuses a script's writes only until one write has succeeded, and it never refuses
+-- ZREM. So begin with a ZREM that changes nothing. Parked jobs have to keep moving on such a server, because only
+-- finished jobs free memory.
 redis.call('zrem', keys.lines, '')
 
 local time = redis.call('time')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
--- The most jobs that one step visits, so that it never stalls the server. The next step goes on from there.
+-- The most jobs that one step visits, so that the script never stalls the server. The next step continues the work.
 local BATCH = 200
--- The milliseconds from a change of a line to the next look at it.
+-- The milliseconds from a change of a line until a worker reviews that line, to see whether a parked job can run.
 local LOOK_AFTER = 400
 
 local steps = {}
 
--- Lua may write a large number with an exponent.
+-- Formats a whole number as plain digits. Lua itself may write a large number with an exponent.
 local function digits(number) return string.format('%.0f', number) end
 
 local function read_hash(key)

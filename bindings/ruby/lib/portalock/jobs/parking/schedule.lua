@@ -1,9 +1,12 @@
--- The only copy of a parked job is in Sidekiq's schedule. The index of its queue has its time there, by which it is found.
+-- The only copy of a parked job is in Sidekiq's schedule. To find it there, each queue has an index that maps a job's
+-- *turn* (its sequence number) to its time in the schedule.
 
--- After how many seconds a job is due by itself, unless a worker renews it.
+-- After how many seconds a parked job comes due in Sidekiq's schedule, unless a worker postpones it again. So the job
+-- still runs if the gem's own keys are lost.
 local FALLBACK = 600
 
--- This field is at the beginning of a payload.
+-- The JSON field with a parked job's turn. It stands near the beginning of the payload, so `is_marked` searches only
+-- the first 100 bytes.
 local TURN = '"portalock_turn":'
 local function mark(turn) return TURN .. turn .. ',' end
 local function is_marked(payload, text) return payload:sub(1, 100):find(text, 1, true) end
@@ -12,9 +15,10 @@ local scheduled = 0
 
 local function unindex(queue, turn) redis.call('zremrangebyscore', queue.index, turn, turn) end
 
--- Puts a job into the schedule, or renews its time there.
+-- Puts a job into Sidekiq's schedule, due in FALLBACK seconds. A job that is there already is postponed.
 local function schedule(queue, job)
-  -- To handle one job, Sidekiq's API takes all with its time out of the schedule for a moment. So no two have the same.
+  -- Give each job a different time. To delete or move one job, Sidekiq's API briefly removes all jobs with the same
+  -- time from the schedule, and `find` would take the others for deleted.
   local due = string.format('%.6f', time[1] + FALLBACK + (time[2] + scheduled) / 1e6)
   scheduled = scheduled + 1
   unindex(queue, job.turn)
@@ -22,7 +26,8 @@ local function schedule(queue, job)
   redis.call('zadd', keys.schedule, due, job.payload)
 end
 
--- Returns the job with this turn. One that an operator has deleted or moved is forgotten.
+-- Returns the parked job with this turn, or nil. If an operator has deleted or moved the job, this also removes it from
+-- the index.
 local function find(queue, turn)
   local entry = redis.call('zrangebyscore', queue.index, turn, turn)[1]
   if not entry then return end

@@ -1,20 +1,24 @@
--- The steps of the watch, which makes up for workers that were killed, and for places that became free without a call.
+-- The steps of ParkingWatch, the thread in each worker that reviews the *lines* (the parked jobs of one lock name).
+-- Normally a job that ends *calls* the next one, that is, chooses it to run next. These steps call a job where that
+-- does not happen, as when a worker is killed or a period ends. A job's *turn* is its sequence number.
 
--- After how many milliseconds a called job that is missing counts as lost with its worker.
+-- If a called job has left its Sidekiq queue and has not started after this many milliseconds, its worker is presumed
+-- dead.
 local LOST_AFTER = 1000
--- The milliseconds between two looks at a line whose places have running jobs.
+-- The milliseconds between two reviews of a line while running jobs hold its places.
 local LOOK_EVERY = 1000
 
 local function plan_look(at) redis.call('zadd', keys.lines, digits(math.min(at, tonumber(state.renew_at or at))), name) end
 
--- Forgets calls that have come to nothing. Returns when the others have to be looked at.
+-- Ends the calls of jobs that have left their Sidekiq queue but have not started in time. Returns when the remaining
+-- calls have to be reviewed again.
 local function review_calls()
   local next_look = now + CHECK_EVERY
   for turn, call in pairs(calls) do
     local queue, is_stuck = queues[call.queue], now - call.at > STUCK_AFTER
     local at = now + (is_stuck and STUCK_AFTER or LOOK_AFTER)
     if is_ready(queue, turn) then
-      -- Whoever moves the job into its queue brings the look forward.
+      -- The job still waits for room in its queue. `feed` plans an earlier review when it moves the job there.
       at = is_stuck and next_look or call.at + STUCK_AFTER + 1
     elseif not call.is_seen then
       if now - call.at >= LOST_AFTER then end_call(turn) else at = call.at + LOST_AFTER end
@@ -32,8 +36,9 @@ local function renew_job(queue, turn)
   if job then schedule(queue, job) else redis.call('zrem', queue.order, turn) end
 end
 
--- Keeps the jobs from coming due, which would cost them their order. Only their line renews them, so a job whose line is
--- lost does come due. The field of each queue has the last turn that this round has renewed.
+-- Postpones the line's jobs in Sidekiq's schedule, because jobs that come due can lose their order. Nothing else
+-- postpones them, so the jobs do come due if the line's keys are lost. This can take several steps: the state field
+-- `queue:NAME` has the last turn that is done in that queue.
 local function renew_jobs()
   for _, queue in pairs(queues) do
     local last = state['queue:' .. queue.name]
@@ -60,8 +65,8 @@ local function remove_line()
   end
 end
 
--- A deployment may have raised or removed the limit, which only a job can find out. So after the start of a worker, a line
--- that has seen no job for a while calls one.
+-- A deployment may have raised or removed the limit, and only a job that a worker fetches can find that out. So call
+-- one job if the line has seen none since this worker started, and none for RENEW_EVERY.
 local function recheck_limit()
   if not next(calls) and now - (state.checked_at or now) > math.max(request.uptime, RENEW_EVERY) then
     set('checked_at', digits(now))
@@ -69,8 +74,10 @@ local function recheck_limit()
   end
 end
 
--- Returns the queues with stuck calls, then the number of places and the version if a job could be called.
--- Returns nothing for a line that has ended.
+-- Does the upkeep of a line. Returns the names of the queues in which called jobs do not start. If another job could be
+-- called, the number of places and the line's version follow: the worker then counts the free places for
+-- `steps.settle`.
+-- Returns an empty list if the line has no jobs left, and is removed.
 function steps.review()
   if now >= tonumber(state.renew_at or now + 1) then renew_jobs() end
   recheck_limit()
@@ -80,12 +87,13 @@ function steps.review()
   local next_look = review_calls()
   local count, stuck = count_calls()
   local stuck_names = {}
-  -- A worker that has just started may be about to serve them.
+  -- A worker that has only just started reports no stuck queues, because it may be about to serve them.
   if request.uptime > STUCK_AFTER then
     for queue in pairs(stuck) do stuck_names[#stuck_names + 1] = queue end
   end
   if count < places and first_turn(stuck) then
-    -- The jobs have to be renewed even while the lock server gives no count.
+    -- If the renewal of the jobs is unfinished, continue it at once. It must not depend on a count of free places,
+    -- which the lock server may fail to give.
     if now >= tonumber(state.renew_at) then plan_look(now) end
     return {stuck_names, places, state.version or '0'}
   end
@@ -98,10 +106,12 @@ function steps.review()
   return {stuck_names}
 end
 
--- Takes a count of free places. `first_end` is the time until a period ends. With `rests`, only periods have places.
+-- Calls jobs for the `request.free` places that the worker has counted, and plans the next review. `first_end` is the
+-- milliseconds until the first period ends. `rests` is true if periods occupy all places, and no job runs in them.
 function steps.settle()
   if not state.places then return 0 end
-  -- A job has started or was parked since the review, and has planned another look. That may be too late for a period.
+  -- The count is stale, because the line has changed since `steps.review`: for example, a job has started or was
+  -- parked. That change has planned another review, but a period may end before then.
   if request.version ~= (state.version or '0') then
     if request.first_end then look_by(now + (request.free > count_calls() and 0 or request.first_end), name) end
     return 0
@@ -118,7 +128,7 @@ function steps.settle()
   return 0
 end
 
--- A period of the resting line is gone.
+-- Plans a review at once for a line whose places were all occupied by periods, because one of those may be gone.
 function steps.wake()
   redis.call('zrem', keys.resting, digits(places) .. ' ' .. name)
   look_by(now, name)
