@@ -25,7 +25,7 @@ module Portalock
         own = (@portalock_own_limits ||= [])
         self.portalock_job_limits = JobLimit.add(limit, portalock_job_limits - own, own, self)
         own << limit
-        # The first place keeps the other callbacks from running for a job that does not run.
+        # Prepending makes this the outermost callback, so the others do not run for a job that is put off or discarded.
         around_perform :perform_within_portalock_limit, prepend: true
       end
     end
@@ -33,8 +33,9 @@ module Portalock
     # @return [Lock, nil] the lock or permit under which the job runs
     attr_reader :portalock
 
-    # +retry_on+ and continuations call this while they handle an error. A job that calls it without an error makes room
-    # for other jobs, and would starve them if it kept its turn.
+    # Lets a retry after an error keep the job's position among the parked jobs. +retry_on+ and continuations call this
+    # method while they handle an error. A job that calls it without an error wants to let other jobs run, and would
+    # starve them if it kept its position.
     # @api private
     ruby2_keywords def retry_job(*arguments)
       error = $! # rubocop:disable Style/SpecialGlobalVars
@@ -44,7 +45,8 @@ module Portalock
 
     private
 
-    # Only jobs from a queue come this way, so the records of +perform_now+ stay as its caller has them.
+    # Remembers the records among the arguments, to reload them once the job has its lock. Active Job calls this only
+    # for jobs from a queue, so the records of +perform_now+ stay as its caller has passed them.
     def deserialize_arguments(serialized)
       return super if portalock_job_limits.empty? || !portalock_job_limits.all?(&:reload?)
 
@@ -56,21 +58,22 @@ module Portalock
       places = JobLimit.places(portalock_job_limits, self, arguments)
       JobRun.new(@portalock_execution, places).run do |lock|
         @portalock = lock
-        # With more places, other jobs write at any time, and a reload would not help.
+        # Reload only under a limit of 1. With more places, other jobs write at any time, and a reload would not help.
         @portalock_records&.reload(arguments) if places.any? { |place| place.to == 1 }
         @portalock_execution.under_lock(&work)
       end
     end
   end
 
-  # A job of Active Job as a {JobRun} sees it.
+  # Adapts a job of Active Job to the methods that {JobRun} needs.
   # @api private
   class ActiveJobExecution
     include Opaque
 
     def initialize(job)
       @job = job
-      # A new job of Active Job would forget how often Sidekiq has tried this one.
+      # On Sidekiq, the job is put off as the Sidekiq job that wraps it. Enqueuing it anew through Active Job would
+      # reset Sidekiq's count of retries.
       @sidekiq = SidekiqExecution.wrapping(job.job_id) if defined?(SidekiqExecution)
       @interrupted = false
       @under_lock = false
@@ -94,12 +97,13 @@ module Portalock
 
     def started_before? = (!awaited? && @job.executions > 1) || @sidekiq&.started_before?
 
-    # A shutdown of Sidekiq also interrupts a job that another one runs with +perform_now+.
+    # Checks the error even if no Sidekiq job wraps this job directly: a shutdown of Sidekiq also interrupts a job that
+    # another job runs with +perform_now+.
     def interrupted?(error) = @interrupted || (defined?(Parking) && Parking.interruption?(error))
 
     def keeps_id? = @interrupted || @sidekiq&.keeps_id?
 
-    # Yields for the callbacks and the work of the job.
+    # Yields to run the job's callbacks and +perform+, and records meanwhile that the job holds its lock.
     def under_lock
       @under_lock = true
       yield
@@ -107,9 +111,10 @@ module Portalock
       @under_lock = false
     end
 
-    # Records that Active Job enqueues the job again after this error. +retry_on+ does that after the release, when the
-    # next job has been called. A job that does it under its lock goes to the back of the line. With its old turn it
-    # would call itself, and starve the other jobs.
+    # Records that Active Job enqueues the job again after this error, and decides whether the retry keeps the job's
+    # position among the parked jobs. A retry by +retry_on+ does: it comes after the release, when the next job has been
+    # chosen. A job that retries itself under its lock goes to the back, unless it is a continuation. With its old
+    # position it would be chosen next again, and starve the other jobs.
     def retrying(error, options)
       @interrupted = defined?(::ActiveJob::Continuation) && error.is_a?(::ActiveJob::Continuation::Interrupt)
       return if @under_lock && !@interrupted && !resumes_with?(options)
@@ -121,20 +126,21 @@ module Portalock
 
     def exit_unfinished = @sidekiq&.exit_unfinished
 
-    # Rails has this from 7.1 on.
+    # Runs the job's +after_discard+ callbacks, which Rails has from 7.1 on.
     def discarded(error)
       @job.send(:run_after_discard_procs, error) if @job.respond_to?(:run_after_discard_procs, true)
     end
 
     private
 
-    # A continuation that has made progress resumes after an error too. It does that under its lock, with these options.
+    # Returns whether +retry_job+ was called to resume a continuation. A continuation that has made progress also
+    # resumes after an ordinary error. It does so under its lock, and passes its +resume_options+.
     def resumes_with?(options) = @job.respond_to?(:resume_options) && @job.resume_options == options
 
-    # By its name, because the constant would load the adapter's gem.
+    # Compares the name of the adapter's class, because a reference to the constant would load the adapter's gem.
     def adapter?(name) = "ActiveJob::QueueAdapters::#{name}Adapter".eql?(@job.queue_adapter.class.name)
 
-    # Active Job has counted this execution already.
+    # Active Job has counted this execution already. The job has not run, so it is enqueued with the earlier count.
     def enqueue(seconds)
       @job.executions -= 1
       @job.enqueue(wait: seconds)

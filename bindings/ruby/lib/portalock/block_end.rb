@@ -1,11 +1,12 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Chooses the error at the end of a block whose lock has failed.
+  # Chooses which error to raise when a block ends whose lock was not held until the end, as after a loss.
   # @api private
   module BlockEnd
     class << self
-      # Reports why the lock was not held until the end of a block. +error+ is the error of the block, or nil.
+      # Raises +failure+, which says why the lock was not held until the end of the block. If the block has raised an
+      # +error+ of its own, that error wins, and a loss only becomes its cause.
       def report(failure, error)
         raise failure unless error || being_killed?
 
@@ -19,7 +20,7 @@ module Portalock
         error && error.cause.nil? && !error.is_a?(Lost) && !error.frozen?
       end
 
-      # Returns whether the thread is being killed. An error would prevent that.
+      # Returns whether the thread is being killed. Raising an error now would stop the kill.
       def being_killed?
         Thread.current.status == "aborting"
       end

@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 module Portalock
-  # One campaign of {Recipes#campaign}, and the term that it wins.
+  # One round of {Recipes#campaign}: it waits for the election's lock, and then leads for one {Term}.
   # @api private
   class Candidate
     # @return [Object] the result of the block
@@ -13,8 +13,9 @@ module Portalock
       @lost = false
     end
 
-    # Waits for the lead, and yields the term. An error of the block is raised only if the term was not lost, because
-    # it may be how the program has learned of the loss: from the lock, or from a resource that refuses its token.
+    # Waits for the lock, and yields the term. An error of the block is raised only if the term was not lost. After a
+    # loss, the error may just be how the program has learned of it: from the lock, or from a resource that refuses the
+    # fencing token.
     # @return [Boolean] whether the term was lost
     def serve(timeout, &block)
       hold(timeout, &block)
@@ -32,7 +33,8 @@ module Portalock
     rescue Error => e
       raise unless @term
 
-      # A block that has itself released the lock got the loss from that release.
+      # If the block has released the lock itself, that release has raised the Lost, and the release at the end of the
+      # block raises only NotHeld.
       @lost = e.is_a?(Lost) || (e.is_a?(NotHeld) && @error.is_a?(Lost))
       @error ||= e
     end

@@ -10,9 +10,9 @@ module Portalock
     attr_accessor :lock_options
     # @return [#instrumenter, nil] where to report waits, holds and losses. In Rails, ActiveSupport::Notifications
     attr_accessor :notifications
-    # Subclasses count too, so Object stands for all. A worker reads this when it starts.
-    # @return [Array<Class, String>] the server middleware of Sidekiq that sees a normal return from a postponed job.
-    #   Any other runs only its +ensure+ clauses
+    # Subclasses of a listed class count too, so Object stands for all middleware. A worker reads this when it starts.
+    # @return [Array<Class, String>] the server middleware of Sidekiq whose +yield+ returns normally when a job is
+    #   parked or enqueued again. In all other middleware, only the +ensure+ clauses run then
     attr_accessor :returning_middleware
     attr_writer :url
 
@@ -24,7 +24,8 @@ module Portalock
                                  PrometheusExporter::Instrumentation::Sidekiq]
     end
 
-    # @return [String] unless it is set: PORTALOCK_URL, then REDIS_URL, then the default port of this host
+    # @return [String] the server's URL. The default is PORTALOCK_URL, then REDIS_URL, then Redis's default port on this
+    #   host
     def url
       [@url, *ENV.values_at("PORTALOCK_URL", "REDIS_URL")].find { |url| !url.to_s.empty? } || "redis://127.0.0.1:6379"
     end
@@ -37,7 +38,7 @@ module Portalock
       Log.logger = logger
     end
 
-    # Does not contain the URL, which may have a password.
+    # Leaves out the URL, which may contain a password.
     def inspect = "#<#{self.class}>"
   end
 
@@ -85,7 +86,8 @@ module Portalock
       hold ? use(lock) { yield lock.hold } : use(lock, &block)
     end
 
-    # Runs the block under this lock, reports that, and closes the lock.
+    # Runs the block under this lock, and then closes the lock. Reports the wait, the hold and a loss to
+    # {Configuration#notifications}, if that is set.
     # @api private
     def use(lock, &block)
       notifications = @configuration.notifications
@@ -106,8 +108,8 @@ module Portalock
     # @return [Logger, nil] the logger that the program has set
     def logger = Log.logger
 
-    # Sends the log of all clients to a logger. nil turns the log off. The library makes only the lines that the
-    # logger takes at this moment, so set it again after you have lowered its level.
+    # Sends the log of all clients to a logger. nil turns the log off. The library produces only the messages that the
+    # logger's level accepts at this moment, so set the logger again after you have lowered its level.
     #
     # Without a logger, warnings go to standard error, once for each kind. The variable PORTALOCK_LOG changes that:
     # off, error, warn, info or debug writes all lines up to this level.
@@ -117,7 +119,8 @@ module Portalock
 
     private
 
-    # The first use of the default client may come after Process.daemon has left the directory of its files.
+    # The default client may first be used after Process.daemon has changed the working directory. So relative paths of
+    # its files are also tried in the earlier directory.
     def new_client
       options = @configuration.client_options
       url = (EnvironmentUrl.under_run(options) unless @configuration.url_set?) || @configuration.url
@@ -128,7 +131,8 @@ module Portalock
     def new_lock(name, permits, options)
       return client.semaphore(name, permits, **options).permit if permits
 
-      # Most calls have no other option, and {Client#lock} would take a tenth of their time to find that out.
+      # A shortcut: most callers pass no option but +timeout+, and {Client#lock} would spend a tenth of the whole
+      # +synchronize+ on finding that out.
       timeout = options.delete(:timeout) { :default }
       options.empty? ? Lock.new(client, name, nil, timeout) : client.lock(name, timeout:, **options)
     end

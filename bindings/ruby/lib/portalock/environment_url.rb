@@ -1,11 +1,13 @@
 # frozen_string_literal: true
 
 module Portalock
-  # The server's URL in the environment. <tt>portalock run</tt> sets PORTALOCK_URL for its command, without the
-  # password. That hides the REDIS_URL by which the rest of an application finds its locks.
+  # Chooses between PORTALOCK_URL and REDIS_URL in a process that <tt>portalock run</tt> has started. That command sets
+  # PORTALOCK_URL for its child, without the password. The variable takes precedence over REDIS_URL, by which the rest
+  # of the application may find its locks.
   # @api private
   module EnvironmentUrl
-    # The parameters that <tt>portalock run</tt> removes, as in src/bin/portalock/secret.rs.
+    # The URL parameters that <tt>portalock run</tt> removes because they contain passwords, as in
+    # src/bin/portalock/secret.rs.
     PASSWORD = /\A(?:pass|password|sentinel_password|ssl_password)=/
     REDIRECTED = "portalock run has set PORTALOCK_URL, which names another server or prefix than REDIS_URL. So this " \
                  "process may hold a lock together with one that uses REDIS_URL. Set config.url to the URL of your " \
@@ -13,9 +15,10 @@ module Portalock
     private_constant :PASSWORD, :REDIRECTED
 
     class << self
-      # Warns once if a run has taken this process away from the locks of its application.
-      # @param options [Hash] those of the default client
-      # @return [String, nil] REDIS_URL, if a run has only removed its password
+      # Warns once if <tt>portalock run</tt> has set PORTALOCK_URL to another server or prefix than REDIS_URL has.
+      # @param options [Hash] the options of the default client
+      # @return [String, nil] REDIS_URL, if PORTALOCK_URL is the same URL without its password, and there is no password
+      #   file
       def under_run(options)
         own = variable("PORTALOCK_URL")
         application = variable("REDIS_URL")
@@ -43,7 +46,8 @@ module Portalock
         kept.empty? ? place : "#{place}?#{kept.join("&")}"
       end
 
-      # The server and the prefix. The login and the database do not change which locks exclude each other.
+      # Returns the server and the prefix of a URL. Only these decide which locks exclude each other: the login and the
+      # database number do not.
       def locks_of(url, options)
         server = split(url).first.downcase.sub(%r{\A[^/]*//(?:.*@)?}, "").sub(%r{/\d*/?\z}, "").delete_suffix(":6379")
         [server.sub(/\Alocalhost\b/, "127.0.0.1"), (options[:prefix] || parameter(url, "prefix")).to_s.b]

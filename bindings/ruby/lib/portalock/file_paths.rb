@@ -12,18 +12,20 @@ module Portalock
                     ssl_keyfile].freeze
     private_constant :OPTIONS, :PARAMETERS
 
-    # @return [String, nil] nil if the directory is deleted, or if the library cannot take its path
+    # @return [String, nil] the working directory; nil if it is deleted, or if its path is not valid text for the
+    #   library
     def self.working_directory
       Arguments.text(Dir.pwd.b, "the working directory")
     rescue SystemCallError, Invalid
       nil
     end
 
-    # In a URL for the library, a plus sign stands for itself.
+    # Decodes the percent escapes of a URL. A plus sign stays, because the C library does not read it as a space.
     def self.decode(text) = text.b.gsub(/%\h\h/) { |escape| escape[1..].hex.chr }.force_encoding(Encoding::UTF_8)
 
-    # The working directory comes first, because a deployment may have moved the process to newer files.
-    # @param earlier [String, nil] the directory in which the program has named the files
+    # Files are searched in the working directory first, because a deployment may have moved the process to a directory
+    # with newer files.
+    # @param earlier [String, nil] the working directory at the time when the program named the files
     def initialize(earlier)
       @directories = [FilePaths.working_directory, earlier].compact
     end
@@ -53,14 +55,16 @@ module Portalock
       options.merge(files)
     end
 
-    # File.expand_path would replace a leading ~, and shorten link/.. to another directory than the system takes.
+    # Avoids File.expand_path, which would replace a leading ~. It would also drop <tt>link/..</tt> from a path,
+    # although the system follows the symbolic link first, and so reaches another directory.
     def absolute(path)
       directory = directory_of(path)
       directory ? File.join(directory, path) : path
     end
 
-    # A path stays relative unless the file can be read by its absolute path. A deployment may have deleted the earlier
-    # directory, and a worker that has given up root may reach its file only from its working directory.
+    # Returns the first directory in which the file can be read by its absolute path, or nil to leave the path as it is.
+    # A deployment may have deleted the earlier directory. And a worker that no longer runs as root may be able to reach
+    # its file only by the relative path.
     def directory_of(path)
       return if path.empty? || path.start_with?("/") || path.include?("\0")
 

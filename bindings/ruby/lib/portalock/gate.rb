@@ -1,14 +1,16 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Lets the threads and fibers that share a lock object use it one after the other, and keeps each from ending
-  # the hold of another. Thread-safe.
+  # The *gate* is where the threads and fibers that share a lock object queue up. It lets them use the object one after
+  # the other, and keeps each from ending the hold of another. Each such use is a *turn* (see {Turn}), and the thread or
+  # fiber is the turn's *owner*. Thread-safe.
   #
-  # Whether the gate is open follows from the state of the lock. So no interrupt can leave it closed.
+  # The gate has no flag that says whether it is open, but derives that from the state of the lock. So an interrupt
+  # cannot leave it closed for good.
   # @api private
   class Gate
-    # A signal handler cannot lock a mutex, so {#wake} uses none, and a waiter can miss it. The waiter then looks
-    # again after this many seconds.
+    # A waiting thread checks again after this many seconds, because it can miss a {#wake}. That method uses no mutex,
+    # since a signal handler cannot lock one.
     RECHECK = 0.1
     private_constant :RECHECK
 
@@ -16,22 +18,25 @@ module Portalock
     def initialize(inbox, limit)
       @inbox = inbox
       @limit = limit
-      # Held for a release and for a change of turn, so that a release cannot hit the next turn.
+      # Locked during a release and while the next turn begins, so that a release cannot end the hold of the next turn.
       @mutex = Mutex.new
       @turn = nil
       @queue = []
-      # Owners that must not take the present hold for theirs: :lost until their release, else :passed.
-      # Most lock objects serve only one thread, and never need this.
+      # The threads and fibers that must not mistake the present hold for their own. The value is :lost for one whose
+      # hold was lost and followed by another, until it calls +release+. It is :passed for any other that has competed
+      # for the object. This is created on demand, because most lock objects serve only one thread.
       @former = nil
-      # Lost turns whose release is still to come, perhaps from a thread to which they were handed.
+      # The turns whose hold was lost, and whose +release+ is still to come. It may come from another thread, to which
+      # the owner has handed the lock, and it must not end a newer hold.
       @owed = []
-      # The latest turn whose release may have been counted for a lost turn of the same owner.
+      # The latest turn whose +release+ may have been mistaken for the missing release of an earlier, lost turn of the
+      # same owner.
       @doubted = nil
-      # The number of the latest lost hold that another turn has followed before its release.
+      # The library's number for the latest hold that was lost, and was still unreleased when the next turn began.
       @lost_hold = 0
     end
 
-    # Waits until it is this turn. The caller calls {#leave} unless it keeps the lock.
+    # Waits until this turn may use the lock object. The caller has to call {#leave} unless it goes on to hold the lock.
     # @param timeout [Integer] milliseconds, 0, or Native::WAIT_FOREVER
     # @return [Integer] what is left of the timeout
     # @raise [Active, Locked, Timeout, Cancelled, ConnectionError]
@@ -42,7 +47,7 @@ module Portalock
       admit?(turn) ? timeout : wait(turn, timeout, impatient)
     end
 
-    # Records that the caller has released the lock or has given up. May be called again.
+    # Records that the owner of this turn has released the lock, or has given up. May be called more than once.
     def leave(turn)
       turn.tally&.finish(Native::CANCELLED)
       return if @queue.empty?
@@ -52,8 +57,9 @@ module Portalock
       wake
     end
 
-    # Yields to release the lock, if this owner may do that.
-    # @param own [Boolean] refuse also a hold that another thread could have handed over
+    # Yields to release the lock, unless this owner may not release the present hold. In that case it returns the error.
+    # @param own [Boolean] true to refuse unless the present turn belongs to +owner+. Otherwise a thread may also
+    #   release a hold that another thread could have handed to it
     # @yieldreturn [Release, Error, nil]
     # @return [Release, Error, nil]
     def release(owner, own: false, &block)
@@ -72,7 +78,7 @@ module Portalock
       wake
     end
 
-    # @return [Turn] the turn of this owner, for a {Hold}
+    # @return [Turn] the unreleased turn of this owner, which is marked as having a {Hold} from now on
     # @raise [Lost, NotHeld]
     def turn_of(owner)
       turn = @turn
@@ -81,12 +87,14 @@ module Portalock
       turn.tap(&:exact!)
     end
 
-    # @return [Thread, Fiber, nil] who uses the present hold; nil if it may have been handed to another thread
+    # @return [Thread, Fiber, nil] the owner of the present hold; nil if that is unknown, because the owner has a {Hold}
+    #   that it may have handed to another thread
     def holder = @turn&.then { |turn| turn.owner if turn.block? || !turn.exact? }
 
     def waive_period(owner) = @turn.then { |turn| turn.waive_period if turn&.of?(owner) }
 
-    # @return [Boolean] whether the caller has competed for the lock, and another thread has the turn
+    # @return [Boolean] whether the calling thread has competed for this lock object, which now belongs to another
+    #   thread
     def passed?
       owner = Turn.owner
       !@former&.[](owner).nil? && !@turn&.of?(owner)
@@ -103,10 +111,12 @@ module Portalock
       lost_error if @former && @former[owner] == :lost
     end
 
-    # @return [Boolean] whether a block of another thread runs, which a time limit may have let in
+    # @return [Boolean] whether the lock has +hold_at_most+, and a block of another thread runs under it. That block may
+    #   have begun because the caller's block exceeded the limit
     def overtaken_by_block? = !@limit.nil? && foreign_block?
 
-    # Lets the grace of the present turn begin, if it has a time limit and its hold is over.
+    # With +hold_at_most+, records the time if the present hold has ended without a release. The grace before the next
+    # thread may take over counts from that time, at the earliest.
     def note_end
       turn = @turn
       turn.ended! if @limit && turn&.unreleased? && !@inbox.holding?
@@ -119,14 +129,15 @@ module Portalock
 
     def waiting? = @queue.any?
 
-    # Lets the first waiter look whether the gate is open.
+    # Wakes the first waiting thread, so that it checks whether it may use the lock object now.
     def wake
       @queue.first&.wake
     end
 
     private
 
-    # No other thread can run between the second look and the assignment.
+    # Creates @former on demand, without a mutex. Another thread may run during Marks.new, so <tt>||=</tt> checks again.
+    # No thread can run between that check and the assignment.
     def former = @former || Marks.new.then { |made| @former ||= made }
 
     def wait(turn, timeout, impatient)
@@ -141,7 +152,8 @@ module Portalock
       raise
     end
 
-    # If the thread that comes first cannot use the server, the lock may well be free.
+    # Raises the connection error of the thread that comes first, if that thread cannot use the server. Reporting a busy
+    # lock would mislead then, because the lock may well be free.
     def raise_outage(turn)
       outage = Native.attempt(:pl_lock_outage, @inbox.handle.pointer_or_null) do |status|
         turn.tally&.finish(status) unless status == Native::OK
@@ -153,13 +165,16 @@ module Portalock
       using?(owner) || @queue.any? { |waiter| waiter.of?(owner) } || (@limit&.in_block?(owner) && loss_of(owner))
     end
 
-    # The owner of a doubted turn may rightly believe that it is released. So it waits for the limit.
+    # Returns whether this owner still uses the lock object, so that another acquire would be nested. A turn whose
+    # release may have been mistaken for an earlier one (@doubted) does not count: its owner may rightly believe that it
+    # has released. That owner's next acquire does not raise Active, but waits for +hold_at_most+ to end the hold.
     def using?(owner)
       turn = @turn
       turn&.of?(owner) && busy? && turn.equal?(@turn) && !turn.equal?(@doubted)
     end
 
-    # In the order in which an acquire goes through these states, because it may move on meanwhile.
+    # Checks the states in the order in which an acquire passes through them. In another order, an acquire that advances
+    # between two checks could be missed.
     def busy?
       @inbox.expecting? || @turn&.running? || @inbox.holding?
     end
@@ -173,12 +188,12 @@ module Portalock
       !overtakes?(following) || following.of?(@turn.owner) || @limit.over?(@turn)
     end
 
-    # Whether the owner of the present turn may still believe in its hold when this one begins.
+    # Returns whether the owner of the present turn may still believe that it holds the lock when +following+ begins.
     def overtakes?(following)
       return false unless @turn&.unreleased?
       return @turn.running? if @turn.block?
 
-      # An acquire in on_lost restores the hold for its owner.
+      # An acquire without a block inside +on_lost+ displaces nobody: it restores the hold for the owner that lost it.
       following.block? || !reporting_loss?
     end
 
@@ -196,7 +211,8 @@ module Portalock
       true
     end
 
-    # A release can have the mutex for longer than the caller wants to wait.
+    # Returns whether +following+ can begin now. It does not begin while a release has the mutex, because that can take
+    # longer than the caller's timeout.
     def ready_for?(following) = open_to?(following) && !@mutex.locked? && !@inbox.releaser.pending?
 
     def end_turn(following)
@@ -208,10 +224,13 @@ module Portalock
       @limit&.overtake(lost)
       @lost_hold = Native.pl_lock_latest_hold(@inbox.handle.pointer_or_null)
       former[lost.owner] = :lost
-      # The question also makes a permit or a set notice the loss of a part. Until then it would refuse an acquire.
+      # Asking the library also makes a permit or a lock set notice that one of its inner locks is lost. Until it has
+      # noticed that, it would refuse the next acquire.
       return unless @inbox.loss_unreleased?
 
-      # A thread that acquires again at once replaces its hold, and one release ends both.
+      # Expect a late +release+ for the lost turn, unless a block or a {Hold} will release exactly that turn. Nor is one
+      # expected if the same thread acquires again at once: the new hold replaces the lost one, and one release ends
+      # both.
       @owed << lost unless lost.block? || lost.exact? || following.of?(lost.owner)
     end
 
@@ -245,11 +264,12 @@ module Portalock
       ended = @turn&.released! if failure.nil? || ends_turn?(owner, failure)
       failure
     ensure
-      # An interrupt has ended only the wait.
+      # If an interrupt has ended the wait for a pending release, the release itself goes on. So the turn is over.
       ended || (@turn&.released! if @inbox.releaser.pending?)
     end
 
-    # The owner has to learn of a loss, too.
+    # Returns whether a release that has failed still ends the turn. After a loss, only the owner's own release does,
+    # because the owner has to learn of the loss too.
     def ends_turn?(owner, failure) = failure.is_a?(Lost) ? @turn&.of?(owner) : !failure.is_a?(NotHeld)
 
     def reporting_loss?
@@ -266,7 +286,7 @@ module Portalock
     def exclusively(&)
       @mutex.synchronize(&)
     rescue ThreadError
-      yield # This is a signal handler.
+      yield # The caller is a signal handler, which cannot lock a mutex.
     end
   end
 end

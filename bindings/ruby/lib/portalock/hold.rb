@@ -20,7 +20,7 @@ module Portalock
     def held? = tell(Native.pl_hold_is_held(@inbox.handle.pointer_or_null, @number))
 
     # @return [Loss, nil] why this hold was lost; nil before a loss, and after the release. The reason is +:unknown+
-    #   until the client's thread has learned of it, and after a later loss of another kind
+    #   until the client's event thread has received the loss, and again once a later hold is lost for another reason
     def loss
       return if held?
 
@@ -84,10 +84,12 @@ module Portalock
 
     def latest? = Native.pl_lock_latest_hold(@inbox.handle.pointer_or_null) == @number
 
-    # Returns what the lock object has answered, unless a later acquire had begun by then.
+    # Returns the answer that the library gave for the lock object, or nil if a later acquire has begun. The answer
+    # could then be about the later hold.
     def own(answer) = (answer if latest?)
 
-    # Like {Inbox#tell}. Reads the term first, so that it cannot be that of a later hold.
+    # Returns the answer to the program's question whether this hold lasts. As in {Inbox#tell}, a negative answer ends
+    # an election's {Term}. The term is read before +latest?+ is checked, so it cannot belong to a later hold.
     def tell(answer)
       term = @inbox.term
       term.over! if term && !answer && latest?

@@ -5,7 +5,8 @@ require_relative "jobs/job_key"
 require_relative "jobs/job_place"
 
 module Portalock
-  # How many jobs with the same key may run at a time, and what the others do. Active Job and Sidekiq share it.
+  # Says how many jobs with the same key may run at a time, and what the other jobs do. Both Active Job and plain
+  # Sidekiq jobs use this class.
   class JobLimit
     CONFLICTS = %i[enqueue wait discard].freeze
     OVERRUNS = %i[retry accept interrupt].freeze
@@ -20,7 +21,8 @@ module Portalock
     # @api private
     attr_reader :key, :group, :on_conflict, :on_overrun, :delay, :options
 
-    # Returns the limits of a class that declares one more. It replaces the inherited one of the same group.
+    # Returns all limits of a job class after it has declared +limit+. The new limit replaces an inherited limit of the
+    # same group.
     # @api private
     def self.add(limit, inherited, own, job_class)
       warn_of(job_class, format(SYMBOL_KEY, limit.key.inspect)) if limit.key.is_a?(Symbol)
@@ -31,15 +33,16 @@ module Portalock
     # @api private
     def self.warn_of(job_class, text) = "portalock_limit in #{job_class}: #{text}".then { |line| Log.once(line, line) }
 
-    # Returns what a job needs. Limits without a group get different names, or an account 7 would exclude a user 7. The
-    # last one has the name of the class.
+    # Returns the {JobPlace} that the job needs under each limit. Limits without a group get different lock names, or a
+    # limit for account 7 would share its lock with a limit for user 7. The last such limit uses the name of the class,
+    # and the earlier ones append their number to it.
     # @api private
     def self.places(limits, job, arguments)
       earlier = limits.reject(&:group)[...-1]
       limits.map { |limit| limit.place_for(job, arguments, earlier.index(limit)&.then { |at| "##{at + 1}" }) }
     end
 
-    # A proc runs in the job, with its arguments.
+    # An option that is a proc is evaluated with the job as +self+, and gets the job's arguments.
     #
     # @param to [Integer, Proc] how many jobs may run at a time: 1 to 256
     # @param key [Proc, Object, nil] jobs with different keys do not limit each other. The key consists of texts,
@@ -49,10 +52,10 @@ module Portalock
     # @param on_conflict [Symbol] +:enqueue+ the job again, +:wait+ in its thread, or +:discard+ it
     # @param on_overrun [Symbol] for a job that exceeds +hold_at_most+: +:retry+ it after its end, +:accept+ it as done
     #   if it finishes, or +:interrupt+ it with {Overrun} and retry it
-    # @param delay [Numeric] after how many seconds a job is due that is enqueued again and not parked, plus up to a
-    #   quarter
-    # @param reload [Boolean] false leaves the records among an Active Job's arguments as they were looked up before the
-    #   grant. That applies to the job even if its other limits do not say so
+    # @param delay [Numeric] the seconds until a job is due that is enqueued again rather than parked. Up to 25 % are
+    #   added at random
+    # @param reload [Boolean] false not to reload the records among an Active Job's arguments once the job has its
+    #   place. One limit with false turns the reload off, whatever the job's other limits say
     # @param options [Hash] those of {Client#lock}. After the +timeout+, a job that waits is enqueued again
     # @raise [ArgumentError]
     def initialize(to: 1, key: nil, group: nil, on_conflict: :enqueue, on_overrun: :retry, delay: 5, reload: true,
@@ -76,7 +79,7 @@ module Portalock
     # @api private
     def reload? = @reload
 
-    # @return [JobPlace] what this job needs
+    # @return [JobPlace] the place that a job with these arguments needs under this limit
     # @api private
     def place_for(job, arguments, suffix = nil)
       to, key, group = [@to, @key, @group].map { |it| evaluate(it, job, arguments) }

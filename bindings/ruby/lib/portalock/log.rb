@@ -7,13 +7,14 @@ module Portalock
   # of its own. So a slow logger delays no lock. The thread ends with the last client. Thread-safe.
   # @api private
   module Log
-    # The index is the number in the C library.
+    # The index of each level is its number in the C library.
     LEVELS = %i[off error warn info debug].freeze
-    # Wakes the thread when a client has ended. A finalizer can raise this, but cannot lock a mutex.
+    # Raised in the log thread to wake it when the last client has ended. This is an exception because the finalizer of
+    # a client can call Thread#raise, but cannot lock a mutex.
     class Wake < StandardError; end
     private_constant :LEVELS, :Wake
 
-    # Writes the lines of a program that has set no logger.
+    # Writes the log to standard error, for a program that has set no logger.
     class StandardErrorLog
       # @return [Symbol]
       attr_reader :level
@@ -29,12 +30,12 @@ module Portalock
         return if @seen&.key?(kind)
 
         @seen&.store(kind, true)
-        # Kernel#warn writes nothing under -W0, which many applications set against the warnings of Ruby itself.
+        # Kernel#warn would write nothing under -W0, which many applications set to silence Ruby's own warnings.
         $stderr.write("portalock: #{level}: #{line}\n")
       end
     end
 
-    # Writes the lines to a Logger, or drops them if that is nil.
+    # Writes the log to a Logger, or drops it if the logger is nil.
     LoggerLog = Struct.new(:logger) do
       def level = LEVELS.drop(1).reverse.find { |level| logger&.public_send(:"#{level}?") } || :off
 
@@ -45,11 +46,12 @@ module Portalock
     @sink = StandardErrorLog.new(ENV.fetch("PORTALOCK_LOG", ""))
     @thread = nil
     @warned = {}
-    # The process of each open client, because a forked child inherits this.
+    # For each open client, the id of the process that made it. A forked child inherits this hash, and must not count
+    # its parent's clients.
     @clients = {}.compare_by_identity
 
     class << self
-      # @return [Boolean] whether the program has set a logger, or nil
+      # @return [Boolean] whether the program has set the logger, even if it has set it to nil
       def chosen? = @sink.is_a?(LoggerLog)
 
       def logger = (@sink.logger if chosen?)
@@ -59,8 +61,8 @@ module Portalock
         start if needed?
       end
 
-      # Keeps the thread running for a new client.
-      # @return [Proc] to be called at the end of that client
+      # Keeps the log thread running for a new client.
+      # @return [Proc] to be called when that client is closed or garbage collected
       def join
         client = Object.new
         @clients[client] = Process.pid
@@ -68,8 +70,9 @@ module Portalock
         proc { @thread&.raise(Wake) if @clients.delete(client) && !needed? }
       end
 
-      # Writes a line of the gem itself.
-      # @param kind [Object] the same for lines that report the same thing
+      # Writes one message to the log. The gem's own messages come this way too, beside those of the C library.
+      # @param kind [Object] equal for messages that report the same thing. By default, standard error gets each kind
+      #   only once
       def write(level, line, kind)
         sink = @sink
         sink.write(level, line, kind) if LEVELS.index(level) <= LEVELS.index(sink.level)
@@ -77,7 +80,8 @@ module Portalock
         nil # There is no other place to report that the logger has failed.
       end
 
-      # Warns of a mistake in the program, which would repeat with each request or job.
+      # Warns of a mistake in the program only once, because the warning would otherwise repeat with each request or
+      # job.
       # @param kind [Object] only the first warning of each kind is written
       def once(kind, line)
         own = Object.new
@@ -88,7 +92,8 @@ module Portalock
 
       def needed? = @clients.value?(Process.pid)
 
-      # Tells the library the level, and starts the thread unless it runs. A fork ends it.
+      # Tells the library the log level, and starts the log thread unless it is running. The thread does not survive a
+      # fork.
       def start
         fd = Native.fetch(:pl_log_event_fd, :int, LEVELS.index(@sink.level))
         Thread.handle_interrupt(Object => :never) do
@@ -98,7 +103,8 @@ module Portalock
         nil # Locks work without a log. The next client tries again.
       end
 
-      # The library never closes the descriptor. The thread inherits the mask of its caller, so no Wake comes early.
+      # The library never closes the descriptor, so the thread can use it without a duplicate. The new thread inherits
+      # the caller's interrupt mask, so a Wake cannot arrive before the thread is ready to rescue it.
       def spawn(descriptor)
         ready = IO.for_fd(descriptor, autoclose: false)
         Background.start("log") { Thread.handle_interrupt(Wake => :never, Object => :immediate) { run(ready) } }
@@ -110,10 +116,11 @@ module Portalock
           drain
         end
       ensure
-        drain # The end of the program kills this thread.
+        drain # Ruby kills this thread when the program ends. Write the remaining messages first.
       end
 
-      # Under the mutex, so that a client that comes now starts another thread.
+      # Returns whether the log thread has to end, because no client is left. This clears @thread under the mutex, so
+      # that a client that is created at this moment starts a new thread.
       def resign?
         @mutex.synchronize do
           @thread = nil unless needed?

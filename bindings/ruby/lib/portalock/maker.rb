@@ -1,7 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Makes the handle of a {Lock} that has parts: of a permit, or of a lock set. A forked child needs a new one.
+  # Keeps the arguments for the C handle of a {Lock} that consists of several inner locks: a semaphore's permit, a job's
+  # place, or a lock set. A forked child uses them again to make a handle of its own.
   # @api private
   class Maker
     MODES = { shared: Native::MODE_SHARED, exclusive: Native::MODE_EXCLUSIVE }.freeze
@@ -16,7 +17,8 @@ module Portalock
 
         name = Arguments.text(name, "the name")
         new([name], :pl_semaphore_new, name, permits) do |client, timeout|
-          # Holders with a greater number may have slots that this one cannot take.
+          # A holder that has set more permits may occupy a slot beyond this semaphore's range. Such a slot does not
+          # count.
           client.permits(name, timeout:).holders.count { |holder| holder.slot < permits } + take > permits
         end
       end
@@ -42,7 +44,7 @@ module Portalock
 
       private
 
-      # The library checks the length too, but it takes long to copy many huge names.
+      # The library checks the length too, but only after all names are copied, which takes long for many huge names.
       def name_in_set(name)
         name = Arguments.text(name, "a name")
         raise Invalid, "the lock name is longer than #{MAX_NAME_BYTES} bytes" if name.bytesize > MAX_NAME_BYTES
@@ -62,8 +64,8 @@ module Portalock
     # @return [Array<String>]
     attr_reader :names
 
-    # @param kept [Object] what the arguments point to
-    # @yield [client, timeout] for {#locked?}
+    # @param kept [Object] the memory that +arguments+ point to, which must not be garbage collected
+    # @yield [client, timeout] to compute the answer of {#locked?}
     def initialize(names, function, *arguments, kept: nil, &locked)
       @names = names
       @function = function
@@ -75,7 +77,7 @@ module Portalock
     # @return [String]
     def name = @names.min || ""
 
-    # @return [Boolean] whether holders stand in the way of such a lock
+    # @return [Boolean] whether the present holders would keep this permit, place or set from being acquired
     def locked?(client, timeout) = @locked.call(client, timeout)
 
     # @return [FFI::Pointer]
@@ -85,12 +87,12 @@ module Portalock
 
     private
 
-    # A permit or a set takes long to build. One thread at a time does it, without the GVL, and the others sleep.
-    # Otherwise the thread that reports losses would have to wait behind all of them.
+    # Lets only one thread at a time build a permit or a set, which takes long. That thread runs without the GVL, and
+    # the others sleep. Otherwise the thread that reports losses would have to wait behind all of them.
     def in_turn(&)
       BUILDING.synchronize(&)
     rescue ThreadError
-      yield # This is a signal handler.
+      yield # The caller is a signal handler, which cannot lock a mutex.
     end
   end
 end

@@ -1,9 +1,10 @@
 # frozen_string_literal: true
 
 module Portalock
-  # A value for each thread or fiber, which is forgotten after its end. Thread-safe, also in a signal handler.
+  # Stores a value for each thread or fiber, and forgets the values of those that have ended. Thread-safe, also in a
+  # signal handler.
   #
-  # An ObjectSpace::WeakMap would not do: in Ruby 3.1 each map leaks memory, and each assignment adds to that.
+  # An ObjectSpace::WeakMap would not do: in Ruby 3.1 each such map leaks memory, and leaks more with each assignment.
   # @api private
   class Marks
     LEAST_ROOM = 8
@@ -25,7 +26,7 @@ module Portalock
 
     private
 
-    # Iterates over a copy, because another thread could not add to a hash during an iteration.
+    # Iterates over a copy of the keys, because Ruby raises if another thread adds to a hash during an iteration.
     def forget_ended
       @values.keys.reject(&:alive?).each { |owner| delete(owner) }
       @room = (2 * @values.size) + LEAST_ROOM

@@ -4,25 +4,28 @@ module Portalock
   # A lock that has a holder or a waiter. +holder+ is the {Holder} that has held it longest, or nil. +holders+ and
   # +waiters+ are numbers, and +silent+ counts the members that do not answer, which may hold the lock.
   #
-  # For a semaphore, +permits+ is its number of permits, and +holders+ counts those in use. For its inner locks,
-  # +part_of+ is its name. Both are nil otherwise.
+  # For a semaphore, +permits+ is its number of permits, and +holders+ counts the permits in use. For the inner locks of
+  # a semaphore, +part_of+ is the semaphore's name. Otherwise +permits+ and +part_of+ are nil.
   LockInUse = Struct.new(:name, :holder, :holders, :waiters, :silent, :permits, :part_of, keyword_init: true)
 
   # The result of {Recipes#listing}. +locks+ is an array of {LockInUse}.
   Listing = Struct.new(:locks, :truncated, keyword_init: true) do
-    # @return [Boolean] whether a database has too many keys to search, about 100,000. Locks that only a period or a
-    #   reservation keeps can then be missing. A pattern without wildcards needs no search
+    # @return [Boolean] whether the search was cut short, because a database has more than about 100,000 keys. The list
+    #   can then miss locks that have no connected holder, and are taken only by a period or a reservation. A pattern
+    #   without wildcards needs no search
     def truncated? = truncated
   end
 
-  # Who uses a semaphore. +total+ is the number of permits that the holders have set, or the greatest of them. It is
-  # nil if there is no holder. +holders+ are in the order of their slots, and +waiters+ in the order of the queue.
-  # Both are arrays of {Holder}.
+  # The holders and waiters of a semaphore. +total+ is the number of permits that the holders have set, or the greatest
+  # number if they differ. It is nil if there is no holder. +holders+ are in the order of their slots, and +waiters+ in
+  # the order of the queue. Both are arrays of {Holder}.
   Permits = Struct.new(:total, :holders, :waiters, keyword_init: true)
 
-  # The methods of a {Client} for what is built on locks. +options+ are those of {Client#lock}, without +shared+.
+  # The methods of a {Client} for semaphores, lock sets and elections, and for listing and evicting locks. +options+ are
+  # those of {Client#lock}, without +shared+.
   module Recipes
-    # The longest wait in the library, in milliseconds. Ruby cannot end its thread meanwhile.
+    # The longest time, in milliseconds, for which {#watch_leader} blocks in one call of the C library. Ruby cannot kill
+    # a thread during such a call.
     SLICE = 250
     private_constant :SLICE
 
@@ -59,13 +62,13 @@ module Portalock
       lock(Maker.set(locks), **options, &block)
     end
 
-    # Takes part in the election that this lock stands for, and yields each term. After a lost term it campaigns
-    # again, also if the block has raised a StandardError. If the block ends during the term, the candidate resigns.
-    # +break+ and interrupts end the campaign.
+    # Takes part in the election that the lock with this name stands for, and yields each term in which this caller
+    # leads. After a lost term it campaigns again, even if the block has raised a StandardError. If the block ends
+    # during the term, the caller resigns and the method returns. +break+ and interrupts end the campaign too.
     #
-    # @param timeout [Numeric, nil] the limit for each campaign, in seconds
+    # @param timeout [Numeric, nil] the longest wait for each term, in seconds
     # @yieldparam term [Term]
-    # @return [Object] the result of the block that has resigned
+    # @return [Object] the result of the block in the last term
     # @raise [Error] as {Lock#acquire} does
     def campaign(name, timeout: nil, **options, &block)
       raise ArgumentError, "a campaign needs a block" unless block
@@ -80,10 +83,10 @@ module Portalock
 
     # Yields the holder of a lock, at first and within a second of each change, until the block breaks or raises.
     #
-    # @yieldparam leader [Holder, nil] nil if nobody leads, or with an error
+    # @yieldparam leader [Holder, nil] nil if nobody leads, or if there is an error
     # @yieldparam error [Error, nil] why the leader is not known: {Unclear} if members do not answer, or why the server
-    #   cannot be used. The watch goes on
-    # @raise [Error] a retry cannot help, or the client is closed
+    #   cannot be used. The method keeps watching after such an error
+    # @raise [Error] for an error that a retry cannot fix, or if the client is closed
     def watch_leader(name)
       name = Arguments.text(name, "the name")
       watch = Handle.new(Native.fetch(:pl_leader_watch_new, :pointer, pointer, name), :pl_leader_watch_free)
@@ -114,13 +117,13 @@ module Portalock
       end
     end
 
-    # Ends the holds of a lock. Each holder is told of a loss, has its grace before the next grant, and keeps its
-    # other locks. Members that do not answer are reaped.
+    # Ends the holds of a lock. Each holder is told of a loss, gets its +grace+ to stop before the next grant, and keeps
+    # its other locks. Members that do not answer are disconnected.
     #
     # @param timeout [Numeric] how long holders have to confirm, in seconds
     # @return [Integer] how many holds have ended
     # @raise [Denied] the user may not end connections
-    # @raise [Unsupported] the holder is portalocker
+    # @raise [Unsupported] the holder is Python's portalocker
     # @raise [Unclear] a holder has not confirmed
     # @raise [Invalid] the name belongs to a semaphore. The message names the slots that can be evicted
     def evict(name, timeout: 5)

@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Corrects what the error for a busy lock says about reentrancy. The library knows that this process holds a name,
-  # but not which of its threads.
+  # Corrects what the error for a busy lock says about reentrancy. The library knows that this process holds a lock, but
+  # only the gem knows which Ruby thread holds it.
   # @api private
   module Reentry
     POSSIBLE = /; [^;]*locks are not reentrant/
@@ -10,8 +10,8 @@ module Portalock
     private_constant :POSSIBLE, :CERTAIN
 
     class << self
-      # @param inbox [Inbox] that of the lock that was refused
-      # @return [Error] the same error if the client does not know the holder
+      # @param inbox [Inbox] the inbox of the lock whose acquire has failed
+      # @return [Error] the error with a corrected message, or unchanged if the client does not know which thread holds
       def explain(error, inbox)
         message = error.message
         possible = message.match?(POSSIBLE)
@@ -26,7 +26,8 @@ module Portalock
 
       private
 
-      # A thread that holds this very object is the reason, whoever else holds its names.
+      # Returns the threads and fibers that hold one of this lock's names. If a thread holds this very lock object, it
+      # alone is returned: it is the reason for the error, whoever else holds the names.
       def holders(inbox)
         names = inbox.names
         held = inbox.holding? ? [inbox] : inbox.pump.inboxes.select { _1.holding? && _1.names.intersect?(names) }

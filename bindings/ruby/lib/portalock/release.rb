@@ -1,17 +1,18 @@
 # frozen_string_literal: true
 
 module Portalock
-  # One release whose result may come as an event. Thread-safe.
+  # One release of a lock. If the library has to wait for the server, the result comes later as an event, and the caller
+  # waits for it here. Thread-safe.
   # @api private
   class Release
-    # The library writes here whether an event follows. A Ruby variable that is set after the call would not do,
-    # because an interrupt could come in between.
+    # The byte in which the library writes whether an event will follow. A Ruby variable that is set after the C call
+    # would not do, because an interrupt could come between the call and the assignment.
     # @return [FFI::Pointer]
     attr_reader :place
-    # @return [Error, nil] the result, after the end
+    # @return [Error, nil] once the release has ended: its error, or nil if it has succeeded
     attr_reader :failure
 
-    # The pause between two looks for the event if no pump reports it, in seconds.
+    # The seconds between two polls for the event, if the client's event thread ({Pump}) no longer delivers it.
     RECHECK = 0.01
     private_constant :RECHECK
 
@@ -21,25 +22,27 @@ module Portalock
       @over = @woken = false
     end
 
-    # @return [Boolean] whether the library has announced an event
+    # @return [Boolean] whether the library has said that the result will come as an event
     def deferred? = @place.read_uint8 == 1
 
     def pending? = deferred? && !@over
 
     def reusable? = !deferred? && !@woken
 
-    # Reports the end. Only the first report counts.
+    # Records the result of the release, and wakes the waiting caller. Only the first result counts.
     def finish(failure)
       @failure = failure unless @over
       @over = true
       wake
     end
 
-    # Waits for the first {#wake}, and after that only for a moment.
+    # Sleeps until {#wake} is called. Once that has happened, each further pause lasts only RECHECK, so the caller
+    # polls.
     def pause
       return sleep(RECHECK) if @woken
 
-      # In this order, either this method sees the wake, or the wake sees the queue.
+      # Create the queue before reading @woken. Then either this method sees that {#wake} has run, or {#wake} sees the
+      # queue and closes it. In the other order, the caller could sleep forever.
       @sleeper ||= Thread::Queue.new
       @sleeper.pop unless @woken
     end

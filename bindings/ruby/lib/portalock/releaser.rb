@@ -1,16 +1,17 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Starts the releases of one lock object, and waits for their events. The library decides which release needs the
-  # server. The {Gate} lets one caller at a time start a release, but a signal handler can interrupt that caller.
+  # Starts the releases of one lock object, and waits for their results. The library decides whether a release has to
+  # wait for the server. If so, the result is an event, which the client's event thread (the {Pump}) delivers. {Gate}
+  # lets one caller at a time start a release, but a signal handler can interrupt that caller.
   # @api private
   class Releaser
-    # For each function that starts a release, the one that waits by itself.
+    # For each C function that only starts a release, its variant that blocks until the result is known.
     BLOCKING = { pl_hold_release_begin: :pl_hold_release, pl_hold_release_wait_begin: :pl_hold_release_wait,
                  pl_hold_release_unused_begin: :pl_hold_release_unused }.freeze
     private_constant :BLOCKING
 
-    # @param mutex [Mutex] that of the inbox
+    # @param mutex [Mutex] the mutex of the {Inbox}
     def initialize(inbox, handle, pump, mutex)
       @inbox = inbox
       @handle = handle
@@ -23,18 +24,20 @@ module Portalock
     # @return [Error, nil] why the lock was not held until the end
     def release(pointer, hold, unused: false) = await(start(pointer, hold, unused:))
 
-    # The same, but always waits for the server. An interrupt ends the wait, and the release goes on.
+    # Like {#release}, but always waits for the server's confirmation. An interrupt ends only the wait, and the release
+    # goes on.
     def confirm(pointer, hold, timeout) = await(call(:pl_hold_release_wait_begin, [pointer, hold, timeout]))
 
-    # Like {#release}, for a caller that defers interrupts. A scheduled fiber must not wait there, because that would
-    # defer them for all fibers of its thread. It gets the pending release, for {#await}.
+    # Like {#release}, for a caller that has deferred interrupts. Under a fiber scheduler this does not wait, because
+    # that would defer interrupts for all fibers of the thread. It returns the pending {Release} instead, which the
+    # caller passes to {#await} later.
     # @return [Release, Error, nil]
     def start(pointer, hold, unused:)
       outcome = call(unused ? :pl_hold_release_unused_begin : :pl_hold_release_begin, [pointer, hold])
       return unless outcome
       return outcome if !outcome.is_a?(Release) || Fiber.current_scheduler
 
-      # So an interrupted thread can acquire the object again at once.
+      # Finish the release before any interrupt, so that an interrupted thread can acquire the object again at once.
       Thread.handle_interrupt(Object => :never) { await(outcome) }
     end
 
@@ -49,17 +52,17 @@ module Portalock
     # @return [Boolean] whether a release has not ended yet. The library would refuse an acquire meanwhile
     def pending? = @latest ? awaits_event?(@latest) : false
 
-    # Like {#pending?}, but does not look for the event.
+    # Like {#pending?}, but never fetches events itself.
     def expecting? = !@handle.gone? && @latest&.pending?
 
-    # Takes the event of the pending release.
+    # Receives the event with the result of the pending release.
     def released(hold, status, message)
       failure = note_limit(Error.for(status, message), hold) unless status == Native::OK
       finish(@latest, failure)
     end
 
-    # Records in a {Lost} whether this hold has reached its time limit. Whoever rescues the error cannot ask the library
-    # any more, because the lock may be closed by then.
+    # If the failure is a {Lost}, records in it whether this hold has reached its time limit. Code that rescues the
+    # error cannot ask the library itself, because the lock may be closed by then.
     # @return [Error, nil] the same failure
     def note_limit(failure, hold)
       if failure.is_a?(Lost) && Native.respond_to?(:pl_hold_reached_limit)
@@ -68,7 +71,8 @@ module Portalock
       failure
     end
 
-    # Tells the waiting caller that the pump may not report the event.
+    # Wakes the caller that waits for a release, because the event thread may no longer deliver the result. The caller
+    # then polls for it.
     def wake = @latest&.wake
 
     private
@@ -81,13 +85,15 @@ module Portalock
       failure = Native.begin_release(function, arguments, release.place)
       return release if release.deferred?
 
-      # The next release uses the same object, because new memory takes longer than most releases.
+      # No event follows, so keep the object for the next release. Allocating its memory takes longer than most
+      # releases.
       @latest = nil
       @spare = release
       failure && note_limit(failure, hold)
     end
 
-    # Asks the pump last. In this order, either this method sees its end, or its end wakes the release.
+    # Sets @latest before it checks that the event thread runs. If that thread ends just now, either this method
+    # notices, or the ending thread wakes the new {Release}. In the other order, the caller could wait forever.
     # @return [Release, nil] nil if the caller cannot wait for an event
     def prepare
       @mutex.synchronize do
@@ -97,7 +103,9 @@ module Portalock
         @latest if @pump.running?
       end
     rescue ThreadError
-      nil # This is a signal handler or a finalizer. It may have interrupted the pump, or code that the pump waits for.
+      # The caller is a signal handler or a finalizer. It cannot wait for an event, because it may have interrupted the
+      # event thread, or code that the event thread waits for.
+      nil
     end
 
     def awaits_event?(release)

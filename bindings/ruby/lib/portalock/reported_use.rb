@@ -25,7 +25,8 @@ module Portalock
 
     private
 
-    # An error of the block hides a loss, or is the loss of another lock. So only the lock can tell.
+    # If the block raises, this asks the lock whether it was lost. The error cannot tell: any error may hide a loss, and
+    # a Lost may come from another lock.
     def hold
       @stage = :holding
       @instrumenter.finish("wait.portalock", @wait.update(acquired: true))

@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Lets at most a number of holders in at a time, in all processes. Waiters are served in order.
-  # {Recipes#semaphore} makes it.
+  # Lets at most a given number of holders in at a time, across all processes. Waiters are served in order.
+  # {Recipes#semaphore} makes a semaphore.
   #
   # All threads and fibers can use the same semaphore, and each gets a permit of its own. A permit is a {Lock} that
   # has a {Lock#slot}. An acquire raises {Invalid} if holders have another number of permits, unless the option

@@ -18,7 +18,7 @@ module Portalock
   #     portalock_limit to: 2, key: ->(account_id) { account_id }
   #   end
   module SidekiqLimit
-    # What a job with a limit has.
+    # The instance methods of a job class that has a limit.
     module Job
       # @return [Lock, nil] the lock or permit under which the job runs
       attr_accessor :portalock
@@ -37,8 +37,8 @@ module Portalock
       end
     end
 
-    # Applies the limits where no middleware runs: in +perform_inline+, and in Sidekiq's test modes. Otherwise it is the
-    # only place that sees the arguments after all middleware.
+    # Wraps +perform+ to apply the limits where no middleware runs: in +perform_inline+, and in Sidekiq's test modes. In
+    # a worker it runs the {KeyCheck}, because only +perform+ sees the arguments after all middleware.
     # @api private
     module Inline
       ruby2_keywords def perform(*arguments)
@@ -54,7 +54,8 @@ module Portalock
       end
     end
 
-    # Each job gets {Inline}. A module before the class would keep RSpec from replacing +perform+.
+    # Extends each new job object with {Inline}. Prepending {Inline} to the class would keep RSpec from stubbing
+    # +perform+.
     # @api private
     module Making
       def new(...) = super(...).extend(Inline)
@@ -70,18 +71,19 @@ module Portalock
       own << limit
       include Job
       extend Making
-      # Not in sidekiq_options, because these are stored with each job, and a key is a proc.
+      # The limits cannot go into sidekiq_options: Sidekiq stores those as JSON with each job, and a key may be a proc.
       define_method(:portalock_job_limits) { limits }
     end
   end
 
-  # A job of Sidekiq as a {JobRun} sees it. It has the payload that a queue has delivered, or else the arguments.
+  # Adapts a Sidekiq job to the methods that {JobRun} needs. It has the payload if a queue has delivered the job, and
+  # otherwise only the arguments.
   # @api private
   class SidekiqExecution
-    # @return [SidekiqExecution, nil] the one of this thread
+    # @return [SidekiqExecution, nil] the execution that is running in this thread
     def self.current = Thread.current[:portalock_sidekiq]
 
-    # @return [SidekiqExecution, nil] the one of this thread, if it runs the job of Active Job with this id
+    # @return [SidekiqExecution, nil] the execution of this thread, if it wraps the job of Active Job with this id
     def self.wrapping(job_id) = (current if current&.wraps?(job_id))
 
     def initialize(job, payload: nil, queue: nil, arguments: nil)
@@ -90,7 +92,8 @@ module Portalock
       @queue = queue
       @arguments = arguments
       @delivery = Delivery.of(job)&.claim
-      # Middleware may have decrypted the arguments, and will do that again. Sidekiq's retries store the same.
+      # A postponed job is stored as it was fetched, as Sidekiq stores its retries. Middleware may have decrypted the
+      # arguments since, and will decrypt them again at the next fetch.
       @fetched = @delivery&.payload || payload
     end
 
@@ -110,12 +113,13 @@ module Portalock
 
     def interrupted?(error) = Parking.interruption?(error)
 
-    # +perform_inline+ sets no +enqueued_at+. Its caller is resumed instead, and makes a job with a new id.
+    # Only a job from a queue keeps its id when it is resumed. A job of +perform_inline+ has no +enqueued_at+. Sidekiq
+    # resumes the job that called it, which then makes a job with a new id.
     def keeps_id? = @payload&.key?("enqueued_at")
 
     def wraps?(job_id) = @payload["args"].first.then { |data| data.is_a?(Hash) && data["job_id"] == job_id }
 
-    # The payload keeps its id and its count of retries.
+    # Enqueues the job again, due in this many seconds. A job that has a payload keeps its id and its count of retries.
     def put_off(seconds)
       return @job.class.perform_in(seconds, *@arguments) unless @payload
 
@@ -123,31 +127,34 @@ module Portalock
       due = Time.now.to_f + seconds
       return ::Sidekiq::Client.push(payload.merge("at" => due)) if tested?
 
-      # As for a retry, client middleware runs only when the job is due. Now it would take the job for its own child,
-      # and add it to its batch again.
+      # Write straight to the schedule, as Sidekiq does for a retry, so that client middleware runs only when the job is
+      # due. If it ran now, it would take the job for a child of itself, and add it to its batch again.
       ::Sidekiq.redis { |redis| redis.zadd("schedule", due.to_s, ::Sidekiq.dump_json(payload)) }
       true
     end
 
     def exit_unfinished = @delivery&.postpone
 
-    # Sidekiq has no callback for that.
+    # Does nothing, because Sidekiq has no callback for a discarded job.
     def discarded(_error) = nil
 
     private
 
-    # The field of the payload is optional, and is stale after an operator has moved the job to another queue.
+    # Prefers the queue from which the job was fetched. The payload's "queue" field is optional, and is stale after an
+    # operator has moved the job to another queue.
     def queue = ParkingScript.text((@queue || @payload["queue"] || "default").to_s)
   end
 
-  # The server middleware that applies the limits of {SidekiqLimit}, and lets those of Active Job park their jobs.
+  # The server middleware that applies the limits of {SidekiqLimit}. It also gives the limits of Active Job access to
+  # the Sidekiq job, so that they can park it.
   class SidekiqMiddleware
     def call(job, payload, queue, &block)
       before = SidekiqExecution.current
       Thread.current[:portalock_sidekiq] = execution = SidekiqExecution.new(job, payload:, queue:)
       return job.within_portalock_limits(execution, payload["args"], &block) if job.is_a?(SidekiqLimit::Job)
 
-      # The next parked job need not wait for the end of one whose limit was removed.
+      # If the job was parked under a limit that has since been removed, let the next parked job start now. It need not
+      # wait for this job to end.
       execution.parking&.leave_former_line if payload[ParkingLine::LINE] && !wraps_limits?(payload)
       yield
     ensure
@@ -171,7 +178,8 @@ Sidekiq.configure_server do |config|
   config.client_middleware { |chain| chain.prepend(Portalock::Reparking) }
   config.on(:startup) do
     Portalock::ChainExit.install(config)
-    # A job whose class is gone fails before all middleware.
+    # A parked job whose class no longer exists fails before any middleware runs. Only an error handler can then let the
+    # next parked job start.
     config.error_handlers << lambda do |_error, context, _config = nil|
       context[:job].then { |job| Portalock::Parking.abandon(job, job["queue"]) if job.is_a?(Hash) }
     end

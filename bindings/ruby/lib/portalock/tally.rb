@@ -1,16 +1,17 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Counts one call that waits or ends at the {Gate}, where the library does not see it. Only its first end counts.
+  # Adds to the lock's statistics one acquire that waits behind other threads of this process, or fails there. That
+  # happens in {Gate}, so the library does not see it. Only the first {#pass} or {#finish} counts.
   # @api private
   class Tally
-    # @param handle [Handle] that of the lock
+    # @param handle [Handle] the handle of the lock
     def initialize(handle)
       @handle = handle
       @since = nil
     end
 
-    # Counts the call as waiting.
+    # Counts the acquire as waiting.
     def start
       Thread.handle_interrupt(Object => :never) do
         @since = now
@@ -18,10 +19,10 @@ module Portalock
       end
     end
 
-    # Leaves the outcome to the acquire that follows.
+    # Records that the wait for other threads is over. The library counts the outcome, in the acquire that follows.
     def pass = once { |lock, waited| Native.pl_lock_count_turn(lock, waited) }
 
-    # @param status [Integer] the outcome
+    # @param status [Integer] the outcome of an acquire that ends without reaching the library
     def finish(status) = once { |lock, waited| Native.pl_lock_count_outcome(lock, status, waited) }
 
     private

@@ -17,7 +17,8 @@ module Portalock
       @over = false
     end
 
-    # @return [Boolean] whether the lead is lost. The program then has its grace to stop
+    # @return [Boolean] whether this leader has lost the election's lock. It then has the lock's +grace+ to stop its
+    #   work
     def over?
       @over = true unless @lock.held?
       @over
@@ -40,12 +41,13 @@ module Portalock
       true
     end
 
-    # Lets {#wait} look at the lock again.
+    # Wakes the threads in {#wait}, so that they check again whether the lock is held.
     # @api private
     def wake = @mutex.synchronize { @ended.broadcast }
 
-    # Records that the program was told that the lock is not held. After a pause of the process the hold may still go
-    # on, but the term does not. A signal handler may call this, so it locks no mutex.
+    # Ends the term, because the program was told that the lock is not held. If the process was only paused, the hold
+    # may still go on, but the program may have stopped leading, so the term stays over. A signal handler may call this,
+    # so it locks no mutex.
     # @api private
     def over!
       @over = true

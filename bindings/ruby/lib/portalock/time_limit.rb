@@ -1,16 +1,18 @@
 # frozen_string_literal: true
 
 module Portalock
-  # What +hold_at_most+ means at a {Gate}: when the next thread may overtake a turn that has not released, and which
-  # threads were overtaken. The library cannot decide that, because it grants a reader or a free permit at once.
+  # Applies +hold_at_most+ among the threads that share a lock object. Each use of the object is a *turn* (see {Turn}).
+  # This class decides when the next thread may *overtake* a turn, that is, take the object although that turn has not
+  # released. It also remembers which threads were overtaken. The library cannot enforce that wait, because it grants a
+  # shared lock or a free permit at once.
   # @api private
   class TimeLimit
-    # The default of the library, in seconds.
+    # The library's default for +grace+, in seconds.
     DEFAULT_GRACE = 0.5
     private_constant :DEFAULT_GRACE
 
     # @param settings [Hash] the options of the lock
-    # @return [TimeLimit, nil] nil if they have no limit
+    # @return [TimeLimit, nil] nil if the options set no +hold_at_most+
     def self.of(settings)
       span = settings[:hold_at_most]
       new(span.to_f, (settings[:grace] || DEFAULT_GRACE).to_f) if span&.positive?
@@ -19,14 +21,15 @@ module Portalock
     def initialize(span, grace)
       @span = span
       @grace = grace
-      # The owners that were overtaken, until their next turn.
+      # The threads and fibers that were overtaken. Each stays in here until it uses the lock object again.
       @overtaken = Marks.new
       # The overtaken turns whose blocks may still run.
       @blocks = []
     end
 
-    # A block that has lost its lock early keeps other threads out up to its limit, as it would without a loss.
-    # @return [Boolean] whether this turn has no hold any more, and has had its grace
+    # If a block loses its lock early, it still keeps the other threads out until its time limit, as it would without a
+    # loss.
+    # @return [Boolean] whether this turn's hold has ended and its grace has passed, so that it may be overtaken
     def over?(turn)
       return false unless turn.ended_at
 
@@ -34,13 +37,13 @@ module Portalock
       Process.clock_gettime(Process::CLOCK_MONOTONIC) >= grace_begins + @grace
     end
 
-    # Records that another turn begins before this one has released.
+    # Records that another thread takes the lock object although +turn+ has not released.
     def overtake(turn)
       @overtaken[turn.owner] = true
       @blocks = [*@blocks, turn].select(&:running?)
     end
 
-    # Records that this owner has a new turn.
+    # Records that this thread or fiber has the lock object again, and so no longer counts as overtaken.
     def readmit(owner)
       @overtaken.delete(owner)
     end

@@ -1,11 +1,12 @@
 # frozen_string_literal: true
 
 module Portalock
-  # One use of a lock object by a thread or fiber, from its wait at the {Gate} to its release. It
-  # begins as an attempt to acquire.
+  # A *turn* is one use of a lock object by a thread or fiber, its *owner*. It begins as an attempt to acquire, with a
+  # wait behind other threads in {Gate}, and ends with the release.
   # @api private
   class Turn < Attempt
-    # That thread may in turn wait for the caller, which holds the same name through another object.
+    # The message mentions reentrancy, because the thread that comes first may itself be waiting for the caller, if the
+    # caller holds the same name through another lock object.
     TIME_IS_UP = "the time is up, and another thread of this process comes first; if that one waits for this thread, " \
                  "note that locks are not reentrant"
     private_constant :TIME_IS_UP
@@ -17,11 +18,11 @@ module Portalock
     end
 
     attr_reader :owner
-    # @return [Tally, nil] nil if the gate was open
+    # @return [Tally, nil] counts the wait for other threads in the statistics; nil if there was no such wait
     attr_accessor :tally
-    # @return [Release, nil] the release at the end of its block, if its fiber still has to wait for that
+    # @return [Release, nil] the release at the end of the block, if the owner's fiber still has to wait for its result
     attr_accessor :release
-    # @return [Float, nil] the monotonic times when its block began, and when its hold was first seen to be over
+    # @return [Float, nil] the monotonic times when the block began, and when the hold was first seen to be over
     attr_reader :used_at, :ended_at
 
     # @param block [Boolean] whether the end of a block releases the lock
@@ -37,21 +38,22 @@ module Portalock
 
     def block? = @block
 
-    # @return [Boolean] whether its acquire or its block still needs the lock object, even after a loss
+    # @return [Boolean] whether this turn's acquire or block still needs the lock object, even after a loss
     def running? = @block && @released ? false : to_be_undone?
 
     def in_block? = @block && !@released
 
     def unreleased? = granted? && !orphaned? && !@released
 
-    # @return [Boolean] whether it has a {Hold}, through which other threads release it
+    # @return [Boolean] whether a {Hold} was made for this turn. Other threads then release through that {Hold}, which
+    #   ends exactly this turn
     def exact? = @exact
 
     def exact!
       @exact = true
     end
 
-    # @return [Boolean] whether its block has begun
+    # @return [Boolean] whether the block of this turn has begun
     attr_reader :used
     alias used? used
 
@@ -64,7 +66,7 @@ module Portalock
       @period_waived = true
     end
 
-    # @return [Boolean] whether the end of its block gives the period of +hold_at_least+ back
+    # @return [Boolean] whether the release at the end of the block gives the period of +hold_at_least+ back
     def returns_period? = @used ? @period_waived : true
 
     def ended!
@@ -77,7 +79,7 @@ module Portalock
 
     # Waits until the block returns true. Calls it after each {#wake}, and every +interval+ seconds.
     # @param timeout [Integer] milliseconds, or Native::WAIT_FOREVER
-    # @return [Integer] what is left of the timeout; not 0, which would mean one attempt
+    # @return [Integer] what is left of the timeout, but never 0: to the library, 0 would mean a single attempt
     # @raise [Timeout, Cancelled]
     def await(timeout, interval)
       deadline = timeout.negative? ? Float::INFINITY : now + (timeout / 1000.0)
@@ -99,7 +101,8 @@ module Portalock
 
     private
 
-    # Not with Mutex#synchronize: Ruby 3.1 does not lock the mutex again when a fiber is interrupted.
+    # Locks the mutex by hand. If a fiber's wait is interrupted, Ruby 3.1 does not lock the mutex again, so the unlock
+    # at the end of Mutex#synchronize would fail.
     def pause(seconds)
       raise Timeout, TIME_IS_UP unless seconds.positive?
 
