@@ -2,7 +2,7 @@
 
 require "openssl"
 
-# An authority that signs certificates in a directory of its own.
+# A certificate authority for tests, which writes its certificates and keys into the given directory.
 class Authority
   attr_reader :ca
 

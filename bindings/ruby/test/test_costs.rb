@@ -12,7 +12,8 @@ class CostsTest < PortalockTest
       trace.enable(target_thread: Thread.current) { Portalock.synchronize(lock_name) { nil } }
       calls
     end
-    # A grant that is late comes through the client's thread, which takes more calls.
+    # Judge the cheapest run. A grant that comes late passes through the client's event thread, which takes more method
+    # calls.
     assert_operator counts.min, :<=, 80
   end
 
@@ -35,7 +36,8 @@ class CostsTest < PortalockTest
     RUBY
   end
 
-  # The memory that Ruby 3.1 loses with each such map belongs to no object, so only the maps can be counted exactly.
+  # Ruby 3.1 leaks memory with each ObjectSpace::WeakMap. That memory belongs to no object and cannot be measured
+  # exactly, so this counts the maps.
   def test_a_lock_object_has_no_weak_map
     assert_equal 0, measured(<<~RUBY)
       GC.disable
@@ -46,7 +48,8 @@ class CostsTest < PortalockTest
     RUBY
   end
 
-  # The library uses the address of a freed lock again after a thousand others.
+  # The library reuses the address of a freed lock after a thousand others are freed. So the new locks here get the
+  # addresses of closed locks that Ruby has not collected yet.
   def test_the_collection_of_closed_locks_leaves_the_events_of_new_ones_alone
     own = client
     closed = Array.new(1500) { own.lock(lock_name).tap(&:close) }

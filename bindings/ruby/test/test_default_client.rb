@@ -4,7 +4,7 @@ require_relative "helper"
 require "date"
 require "portalock/job_limit"
 
-# The default client, and what a limit for jobs does without a queue.
+# The default client, and the parts of a job limit that need no job queue.
 class DefaultClientTest < PortalockTest
   def setup
     super

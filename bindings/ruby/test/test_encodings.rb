@@ -54,6 +54,7 @@ class EncodingsTest < PortalockTest
 
   private
 
-  # The texts are frozen, because the gem must not change their labels.
+  # Returns the text once with each encoding of LABELS. The copies are frozen, because the gem must not change the
+  # encoding of its arguments.
   def labelled(text) = LABELS.map { |label| text.dup.force_encoding(label).freeze }
 end

@@ -3,7 +3,7 @@
 require_relative "helper"
 require "portalock/jobs/job_locks"
 
-# A Hold stands for one grant, whichever thread uses it, and however late.
+# A Hold refers to exactly one grant, whichever thread uses it, and even after the lock object is acquired again.
 class HoldsTest < PortalockTest
   LIMITED = { hold_at_most: 0.6, grace: 0, timeout: LONG }.freeze
 
@@ -86,7 +86,8 @@ class HoldsTest < PortalockTest
     3.times { lock.acquire && elsewhere { lock.release } }
   end
 
-  # The release by another thread could be the missing one, so it ends nothing.
+  # This thread never releases its lost hold. When it later hands the lock to another thread, that thread's release
+  # could be the missing one. So that release raises Lost, and leaves the new hold alone.
   def test_a_missed_release_affects_one_round_that_its_thread_hands_over
     lock = client.lock(lock_name, **LIMITED, hold_at_most: 3600).acquire
     lose(lock)
@@ -109,7 +110,8 @@ class HoldsTest < PortalockTest
     eventually("the loss") { !lock.loss.equal?(before) }
   end
 
-  # Yields the hold of a hung block in a thread of that block, while the next block runs.
+  # Lets a block hang beyond +hold_at_most+, until the next block has the lock object. Then yields the first block's
+  # Hold, in a thread that the first block has started.
   def overtaken(lock)
     begun = Queue.new
     resumed = Queue.new
@@ -128,7 +130,7 @@ class HoldsTest < PortalockTest
     begun.pop
     lock.synchronize { resumed.close && job.join }
   rescue Portalock::Lost => e
-    # On a slow machine the next block reaches the limit too.
+    # On a slow machine, the second block exceeds +hold_at_most+ too.
     assert_includes e.message, "hold_at_most"
   end
 end

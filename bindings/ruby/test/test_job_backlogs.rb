@@ -12,7 +12,8 @@ class JobBacklogsTest < JobsCase
 
   def hold(key: name) = KINDS.map { |kind| client.lock("Single#{kind}(#{key})").acquire }
 
-  # One thread parks them, so their order is that of the queue. Returns the locks that keep them waiting.
+  # Parks jobs with these ids, and returns the locks that keep them waiting. The worker has one thread, so the jobs are
+  # parked in the order of the queue.
   def park(ids)
     worker("a", THREADS: 1)
     hold.tap do
@@ -90,7 +91,7 @@ class JobBacklogsTest < JobsCase
       pings = server.run("INFO", "commandstats")[/^cmdstat_publish:calls=(\d+)/, 1].to_i
     end
     assert_operator pings, :<, 25 * took
-    # One is that of the test. Sidekiq opens its own when it first needs them.
+    # One connection is the test's own. Sidekiq may open others, because it connects only when it first needs to.
     assert_operator connections, :<=, 3
     server.run("DEL", *server.run("KEYS", "*-lock-hold"))
     bring_forward("portalock:parked:resting")
@@ -105,10 +106,12 @@ class JobBacklogsTest < JobsCase
     await_parked(90)
     signal("a", :TSTP)
     worker("watcher")
-    sleep 2.5 # The fetch that is under way would take a job along.
+    sleep 2.5 # Let the quieted worker's last fetch time out, or it would take a job from the queue.
     holders.each(&:release)
     eventually("all lines have called") { server.run("KEYS", "portalock:line:called:*").size == 60 }
-    sleep 2 # No call may count as lost meanwhile.
+    # The front of the queue is full, so some jobs that are chosen to run next still wait for room there. Give the gem
+    # time to mistake those for lost, which it must not do.
+    sleep 2
     assert_equal 32, server.run("LLEN", "queue:#{own("a")}")
     open_all
     worker("b", queue: "a")
@@ -157,7 +160,8 @@ class JobBacklogsTest < JobsCase
     holders = park(1..40)
     kill("a")
     holders.each(&:release)
-    # A call that is only missed after a second would take longer than the test waits.
+    # Each job has to let the next job parked under the old name go at once. Otherwise the gem would notice each missing
+    # job only after a second, and the 40 jobs would take longer than the test waits.
     worker("b", queue: "a", DEPLOY: "rename")
     await("fetched", 40, times: 2)
     open_all

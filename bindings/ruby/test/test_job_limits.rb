@@ -14,7 +14,7 @@ Sidekiq::Testing.disable!
 
 # How limits are declared and named, and what they do without a worker.
 class JobLimitsTest < PortalockTest
-  # What the jobs of these tests do: they note their page, and enqueue the next one.
+  # The work of the jobs in these tests: each records its page number, and enqueues a job for the next page.
   module Pages
     def self.done = (@done ||= [])
 
@@ -111,7 +111,8 @@ class JobLimitsTest < PortalockTest
   def test_only_another_job_is_a_duplicate_and_its_discard_is_reported
     job = active(:test, group: name, on_conflict: :discard)
     errors = []
-    # Rails 7.1 has the callback, which this method runs.
+    # +after_discard+ exists from Rails 7.1 on. For earlier versions, +report_discards+ defines the method by which the
+    # gem runs that callback.
     job.respond_to?(:after_discard) ? job.after_discard { |_, error| errors << error } : report_discards(job, errors)
     own = job.new(3)
     [nil, "a program", "Import job #{own.job_id}", "Import job 17"].each do |label|

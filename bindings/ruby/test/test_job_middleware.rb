@@ -2,7 +2,7 @@
 
 require_relative "jobs/case"
 
-# What Sidekiq's middleware does to a postponed job, and what it sees of one.
+# How other Sidekiq middleware affects a postponed job, and what that middleware sees of such a job.
 class JobMiddlewareTest < JobsCase
   def hold(key = name) = KINDS.map { |kind| client.lock("Single#{kind}(#{key})").acquire }
 
@@ -118,7 +118,8 @@ class JobMiddlewareTest < JobsCase
     await_parked(21)
     (1..20).each { |id| touch("#{id}-cancelled") }
     open_all
-    # A call that is only missed after a second would make it 20 s.
+    # Each dropped job has to let the next parked job go at once. Otherwise the gem would notice each missing job only
+    # after a second, and this would take 20 s.
     assert_operator seconds { holders.each(&:release) && await("begins", 21) }, :<, 15
   end
 end

@@ -61,7 +61,7 @@ class JobNeighboursTest < JobsCase
     assert_equal 1, server.run("ZCARD", "portalock:parked:index:q")
     holders.each(&:release)
   ensure
-    # Later workers are forks, and would inherit the default client with its URL.
+    # Close the default client. Later workers are forks of this application, and would inherit the client with its URL.
     application.run("Portalock.client.close")
   end
 
@@ -97,7 +97,7 @@ class JobNeighboursTest < JobsCase
       holders.each(&:release)
       eventually("the second call") { lines("fetched", 2).size > KINDS.size }
     end
-    # The period is 0.35 s. A slow machine only makes this time longer.
+    # The next job must not be fetched until the period of 0.35 s is nearly over. A slow machine only adds time.
     assert_operator took, :>, 0.3
     await("ends", 2)
   end
@@ -128,7 +128,7 @@ class JobNeighboursTest < JobsCase
     signal("a", :STOP)
     open_all
     30.times { |key| await("ends", key) }
-    # A job is fetched once to be parked, and once to run.
+    # A job is fetched once to be parked, and once to run. Any further fetch was an attempt that found no free place.
     called_in_vain = KINDS.sum { |kind| ids("fetched", kind).tally.count { |_, fetches| fetches > 2 } }
     assert_operator called_in_vain, :<, 45
   end

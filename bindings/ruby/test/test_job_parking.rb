@@ -8,7 +8,7 @@ class JobParkingTest < JobsCase
     worker("a", THREADS: 3)
     enqueue("Single", "a", 0)
     await("begins", 0)
-    # Only one thread is left, so the jobs are parked in the order of the queue.
+    # The two running jobs leave the worker one thread, so the next jobs are parked in the order of the queue.
     enqueue("Single", "a", *1..60)
     await_parked(60)
     touch(99)
@@ -61,13 +61,14 @@ class JobParkingTest < JobsCase
     enqueue("Single", "a", *1..20, key: "Zoë")
     await_parked(20)
     times = server.run("ZRANGE", "schedule", 0, -1, "WITHSCORES").grep(/\A[\d.]+\z/)
-    # The first job of each kind may just have been called.
+    # Of the 40 jobs, the first of each kind may just have been moved from the schedule back into its queue.
     assert_includes 38..40, times.size
     assert_equal times.uniq, times
     (1..20).each { |id| touch("#{id}-gone") }
     enqueue("Single", "a", 21, key: "Zoë")
     await_parked(21)
-    # A call that is only missed after a second would make it 20 s.
+    # Each failing job has to let the next parked job go at once. Otherwise the gem would notice each missing job only
+    # after a second, and this would take 20 s.
     assert_operator seconds { holders.each(&:release) && await("begins", 21) }, :<, 10
   end
 
@@ -117,7 +118,7 @@ class JobParkingTest < JobsCase
       enqueue("Single", queue, id)
       await_parked(id)
     end
-    # The session timeout is 4 s.
+    # The killed worker's place has to become free sooner than the session timeout of 4 s.
     assert_operator seconds { kill("a") && await("begins", 1) }, :<, 3
     signal("b", :STOP)
     await("begins", 2)
@@ -154,7 +155,7 @@ class JobParkingTest < JobsCase
     await("fetched", 6, times: 2)
     await_parked(6)
     open_all
-    # Two places are free at once, so two jobs with the same key are called together.
+    # Two places become free at once, so two parked jobs with the same key are chosen to run at the same time.
     permits.each(&:release)
     await("ends", 6)
     KINDS.each { |kind| assert_equal [*1..6], ids("begins", kind) }

@@ -8,7 +8,8 @@ class JobRecordsTest < JobsCase
 
   def balance(id) = application.run("Account.find(#{id}).balance").to_i
 
-  # Later workers are forks, and must not inherit what this has logged once.
+  # Runs the code in a fork of the application. The gem logs some warnings only once, and later workers, which are forks
+  # too, must not inherit the record that a warning was logged.
   def in_child(code) = application.run("Process.wait2(fork { #{code}; exit!(0) }).last.success?")
 
   %w[wait enqueue].each do |on_conflict|
@@ -43,7 +44,7 @@ class JobRecordsTest < JobsCase
   end
 
   def test_a_find_that_gives_no_fresh_record_does_not_leave_a_stale_one
-    # Before Rails 7, a reload calls that +find+ itself.
+    # Before Rails 7, +reload+ itself calls the model's +find+, so the job still sees the stale balance.
     balance = application.run("ActiveRecord::VERSION::MAJOR").to_i < 7 ? 0 : 7
     [true, false].each do |caches|
       assert_equal "true", in_child("seen_with_own_find(caches: #{caches}) == [#{balance}, nil] or exit!(1)")

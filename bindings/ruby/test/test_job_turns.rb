@@ -3,7 +3,7 @@
 require "json"
 require_relative "jobs/case"
 
-# Jobs that are interrupted or retried keep their turns, and are not lost.
+# Jobs that are interrupted or retried keep their *turns* (their positions among the parked jobs), and are not lost.
 class JobTurnsTest < JobsCase
   def push(job, id) = application.run("enqueue(*#{[job, own("a"), name, "#{job[/(Rails|Plain)Job/]}-#{id}"]})")
 
@@ -151,7 +151,7 @@ class JobTurnsTest < JobsCase
       3.times { |id| push(job, id) && await_scheduled(id + 1) }
       holder.release
       eventually("the second job") { lines("begins", 1).any? }
-      # Rails schedules a retry only after the lock is released.
+      # Wait until the retry is in the schedule too. Rails puts it there only after the lock is released.
       await_scheduled(2)
       application.run("Sidekiq::ScheduledSet.new.select { _1.value.include?('Job-0') }.each(&:add_to_queue).size")
       eventually("the third fetch") { lines("fetched", 0).size >= 3 }
@@ -171,7 +171,8 @@ class JobTurnsTest < JobsCase
     kill("a")
     worker("a", DEPLOY: "remove a class")
     eventually("the worker") { server.run("SCARD", "processes") == 2 }
-    # A call that is only missed after a second would make it 20 s.
+    # Each job of the removed class has to let the next parked job go at once. Otherwise the gem would notice each
+    # missing job only after a second, and this would take 20 s.
     assert_operator seconds { holder.release && await_starts(1, "PlainJob") }, :<, 15
   end
 

@@ -4,7 +4,7 @@ require_relative "jobs/case"
 
 # The limits of jobs, with real workers.
 class JobsTest < JobsCase
-  # The way of one worker to the server, which can fall silent. Then not even the end of a connection gets through.
+  # A proxy between one worker and the server. After {#silence} it forwards nothing, not even the end of a connection.
   class Relay
     def initialize(path, target)
       listener = UNIXServer.new(path)
@@ -51,7 +51,7 @@ class JobsTest < JobsCase
     enqueue("Waiting", "b", 2)
     await_waiters
     assert_empty lines("begins", 2)
-    # The session timeout is 4 s.
+    # The killed worker's place has to become free sooner than the session timeout of 4 s.
     assert_operator seconds { kill("a") && await("begins", 2) }, :<, 3
     first.zip(lines("begins", 2).sort) { |before, after| assert_operator after[2].to_i, :>, before[2].to_i }
   end
@@ -137,7 +137,8 @@ class JobsTest < JobsCase
       enqueue("Twice", "a", id, key: "first")
       await_parked(id)
     end
-    # The jobs that wait for their key have left the second place of all free.
+    # Jobs 1 and 2 are parked for their key. They must not occupy the second place of the limit that all keys share, so
+    # a job with another key can start.
     enqueue("Twice", "a", 3, key: "second")
     await("begins", 3)
     enqueue("Twice", "a", 4, 5, key: "third")
@@ -165,13 +166,14 @@ class JobsTest < JobsCase
     assert_no_job_has_failed
   end
 
-  # Workers of 0.3.0 take a lock for a limit of 1, and a permit of a semaphore for more.
+  # Workers of 0.3.0 take an ordinary lock for a limit of 1, and a permit of a semaphore for a higher limit. The test
+  # stands in for them by holding those.
   def test_the_limit_holds_beside_workers_of_the_last_release
     { "one" => 1, "two" => 2 }.each { |queue, to| worker(queue, TO: to) }
     names = KINDS.map { |kind| "Sized#{kind}(#{name})" }
     locks = names.map { |lock| client.lock(lock).acquire }
     enqueue("Sized", "two", 0, 1)
-    # One job can be parked before the other has noted its start.
+    # One job can be parked before the other has written its start to the journal, so wait for both events.
     await_a_start
     await_parked(1)
     assert_equal [1, 1], KINDS.map { most_at_once(_1) }
@@ -196,7 +198,8 @@ class JobsTest < JobsCase
     await("fetched", 1, times: 2)
     locks.start
     await("ends", 1)
-    # A job whose release meets the stopped server would report a lost lock.
+    # Wait for the releases before stopping the server. A job whose release meets the stopped server would report a lost
+    # lock.
     KINDS.each { |kind| eventually { log.match?(/#{kind}\(#{name}\) holder=\w+ state=released/) } }
     Process.kill(:STOP, locks.pid)
     enqueue("Discarded", "a", 2, key: "another")

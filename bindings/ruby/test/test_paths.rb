@@ -66,7 +66,8 @@ class PathsTest < PortalockTest
 
   private
 
-  # The daemon keeps the pipe, so the read ends with it.
+  # Runs +boot+, calls Process.daemon, and asserts that the daemon gets the lock. The daemon inherits the output pipe,
+  # so +io.read+ returns only when the daemon has ended.
   def assert_daemon_locks(url, boot, after: "")
     io = ruby(<<~RUBY, url, @home, @root)
       require "pathname"

@@ -2,7 +2,8 @@
 
 require_relative "helper"
 
-# A period of hold_at_least is shown, and stays only if its job may have started.
+# Observers can see a period of hold_at_least. The period stays after a release only if the work under the lock may have
+# started.
 class PeriodTest < PortalockTest
   Interrupted = Class.new(StandardError)
 
@@ -82,7 +83,7 @@ class PeriodTest < PortalockTest
   def await_period = eventually("the period") { server.run("EXISTS", "#{lock_name}-lock-hold") == 1 }
   def assert_free = assert(hourly.synchronize { true })
 
-  # Calls the disturbance at the first such step of any thread.
+  # Yields, and calls +disturbance+ the first time that any thread enters (:call) or leaves (:return) this method.
   def at(event, method, disturbance)
     trace = TracePoint.new(event) do |point|
       next unless point.method_id == method

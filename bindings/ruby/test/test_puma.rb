@@ -4,7 +4,7 @@ require_relative "helper"
 
 # A real Puma that loads the application, and then forks two workers with five threads each.
 class PumaTest < PortalockTest
-  # Each request adds one to a number in a file, and loses an update if another does so at the same time.
+  # Each request adds one to a number in a file. If two requests did so at the same time, an update would be lost.
   APPLICATION = <<~'RUBY'
     require "portalock"
     CLIENT = Portalock::Client.new(ENV.fetch("URL"))

@@ -2,7 +2,7 @@
 
 require_relative "helper"
 
-# Semaphores, lock sets, elections, the list and evictions.
+# Semaphores, lock sets, elections, listing locks, and evictions.
 class RecipesTest < PortalockTest
   def test_threads_of_one_semaphore_have_a_slot_each
     gpus = client.semaphore(lock_name, 2)
@@ -106,7 +106,7 @@ class RecipesTest < PortalockTest
     await_members 0
   end
 
-  # Each way to acquire, as a method that takes a block.
+  # Returns every way to acquire a lock with a block, each as an object that responds to +call+.
   def acquirers(own)
     objects = [own.lock("x"), own.lock_set(%w[x y]), own.semaphore("x", 1), own.semaphore("x", 1).permit]
     methods = objects.product(%i[synchronize acquire try_acquire]).map { |object, name| object.method(name) }
@@ -170,7 +170,8 @@ class RecipesTest < PortalockTest
     free.close
   end
 
-  # After a pause of the process, held? is false for a round trip, and then the hold goes on.
+  # After the process was stopped for longer than the session timeout, held? is false for one round trip, and then the
+  # hold goes on. A leader that has stopped because of that answer must get a new term.
   def test_a_leader_that_has_stopped_at_a_doubt_campaigns_again
     child = ruby(<<~RUBY, server.url, lock_name, server.pid)
       terms = 0

@@ -9,7 +9,7 @@ class ThreadsTest < PortalockTest
     @lock = client.lock(lock_name, timeout: LONG, fencing: true)
   end
 
-  # A thread that has run the block as far as it can.
+  # Starts a thread with the block, and returns the thread once it is blocked or has ended.
   def blocked(&)
     thread = Thread.new(&)
     thread.report_on_exception = false

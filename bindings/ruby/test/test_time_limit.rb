@@ -4,7 +4,8 @@ require_relative "helper"
 require "portalock/job_limit"
 require "portalock/jobs/overrun"
 
-# The option hold_at_most. The next holder of an object has the same limit, and may reach it on a slow machine.
+# The option hold_at_most. A thread that takes a lock object over from a hung thread has the same limit, and may exceed
+# it too on a slow machine. +within_limit+ tolerates that.
 class TimeLimitTest < PortalockTest
   LIMIT = 0.6
   GRACE = 0.3
@@ -19,7 +20,7 @@ class TimeLimitTest < PortalockTest
       assert_operator now - begun, :>=, LIMIT + GRACE
       assert_includes resume(hung).message, "hold_at_most"
       assert_equal :evicted, lock.loss.reason
-      # This would raise NotHeld if the other thread had ended the hold.
+      # This release would raise NotHeld if the hung thread's late release had ended the new hold.
       within_limit { lock.release }
     end
   end
@@ -126,7 +127,8 @@ class TimeLimitTest < PortalockTest
   def permit(**options) = client.semaphore(lock_name, 2, **OPTIONS, **options).permit
   def set(**options) = client.lock_set([lock_name, "#{lock_name}-2"], **OPTIONS, **options)
 
-  # Returns a thread that has got the lock. After {#resume} it yields, and releases twice.
+  # Returns a thread that has got the lock, and hangs. After {#resume} the thread runs the block and releases twice,
+  # expecting Lost and then NotHeld.
   def hang(lock, form)
     thread = Thread.new do
       work = proc do
@@ -143,7 +145,7 @@ class TimeLimitTest < PortalockTest
     thread
   end
 
-  # Returns the error of the thread's first release.
+  # Lets a thread of {#hang} go on, and returns the error of its first release.
   def resume(thread)
     thread[:resumed].close
     thread.value

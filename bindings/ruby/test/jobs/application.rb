@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# An application with a job of Active Job and a plain one for each kind of limit.
+# An application that has two job classes for each kind of limit: one for Active Job, and one for plain Sidekiq.
 
 require_relative "host"
 require_relative "middleware"
@@ -12,7 +12,8 @@ end
 # An error for which Sidekiq retries these jobs.
 class Failure < StandardError; end
 
-# What all jobs do: they work until their file exists, or until they lose their lock.
+# The +perform+ of all jobs. A job runs until the test creates a file named after its id or the file "open", or until it
+# loses its lock.
 module Work
   def perform(_key, id)
     note("begins", id, token, tries)
@@ -43,14 +44,14 @@ class RailsJob < ActiveJob::Base
   include Work
   include Sidekiq::Worker::Options unless respond_to?(:sidekiq_options)
   after_perform { note("after", arguments.last) }
-  # Rails has this from 7.1 on.
+  # +after_discard+ exists from Rails 7.1 on.
   after_discard { |job, error| note("discarded", job.arguments.last, error.class) } if respond_to?(:after_discard)
   discard_on StandardError
   rescue_from(Failure) { |error| raise error }
   def tries = executions
 end
 
-# A plain job of Sidekiq. An error would end it for good.
+# A plain Sidekiq job. It has no retries, so an error would end it for good.
 class PlainJob
   include Sidekiq::Job
   include Work
@@ -82,7 +83,7 @@ LIMITS = {
   job.portalock_limit(key: KEY, delay: 0.1, fencing: true, **options)
 end
 
-# Ends as an iterable job does at a shutdown, once its file exists.
+# Raises the interruption that an iterable job raises at a shutdown, once the test has created the file with its id.
 class IteratingPlainJob < SinglePlainJob
   def perform(_key, id)
     super
@@ -90,7 +91,7 @@ class IteratingPlainJob < SinglePlainJob
   end
 end
 
-# Active Job has continuations from 8.1 on. For earlier versions, this repeats what it does at a shutdown.
+# Active Job has continuations from 8.1 on. For earlier versions, this imitates what they do at a shutdown.
 unless ActiveJob.const_defined?(:Continuable)
   ActiveJob.const_set(:Continuation, Module.new).const_set(:Interrupt, Class.new(Exception)) # rubocop:disable Lint/InheritException
   ActiveJob::Base.queue_adapter.define_singleton_method(:stopping?) { ENV.key?("STOPPING") }
@@ -111,10 +112,10 @@ end
   job.include(ActiveJob::Continuable).define_method(:held?) { checkpoint! || super() }
 end
 
-# The application chooses the ids of these jobs.
+# These jobs get an id from the application, in place of the random id of Active Job.
 ContinuingNightlyRailsJob.before_enqueue { |job| job.job_id = "nightly #{job.arguments.last}" }
 
-# Active Job itself retries this one.
+# A job that fails once, and that Active Job retries with +retry_on+, not Sidekiq.
 class RetryingRailsJob < SingleRailsJob
   retry_on Failure, wait: 3600
 
@@ -137,17 +138,17 @@ class RescuingRailsJob < SingleRailsJob
   def fail_once(id) = File.delete("#{id}-fails") && super
 end
 
-# Has the limit of another class, and is gone after a deployment.
+# A job that shares the limit of SinglePlainJob. The deployment "remove a class" deletes this class.
 class RemovedPlainJob < PlainJob
   portalock_limit(key: KEY, group: "SinglePlainJob")
 end
 
-# Runs a job with a limit in its own thread.
+# Runs a job that has a limit inline, in the same thread.
 class NestingPlainJob < PlainJob
   def perform(key, id) = SinglePlainJob.set(queue: ENV.fetch("QUEUE")).perform_inline(key, "#{id}0")
 end
 
-# Runs a nightly job in its own thread. That job gets a new id each time.
+# Runs a nightly job inline, in the same thread. The inner job gets a new id each time.
 class NightlyNestingPlainJob < PlainJob
   def perform(key, id)
     id.start_with?("Rails") ? NightlyRailsJob.perform_now(key, id) : NightlyPlainJob.perform_inline(key, id)
@@ -163,7 +164,7 @@ class HoardingPlainJob < PlainJob
   end
 end
 
-# Server middleware that judges each job, as that of a batch does.
+# Server middleware that records each job as a success or a failure, as the middleware of a batch does.
 class Outcome
   def call(_job, payload, _queue)
     id = payload["args"].to_s[/\w+Job-\d+/]
@@ -174,7 +175,7 @@ class Outcome
   end
 end
 
-# Puts one Outcome before all other middleware, and one after ours.
+# Adds one Outcome before all other middleware, and one after the gem's middleware.
 def note_outcomes(how)
   Sidekiq.configure_server do |config|
     config.server_middleware do |chain|
@@ -185,7 +186,8 @@ def note_outcomes(how)
   end
 end
 
-# Replaces the classes with one place, as a new version of the application would.
+# Changes the job classes as a new version of the application would. It removes RemovedPlainJob, or it redefines the
+# Single jobs without their limit or with a renamed one.
 def deploy(change)
   return Object.send(:remove_const, :RemovedPlainJob) if change == "remove a class"
 

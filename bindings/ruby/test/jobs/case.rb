@@ -8,7 +8,7 @@ class JobsCase < PortalockTest
   KINDS = %w[RailsJob PlainJob].freeze
   SCRIPT = "application.rb"
 
-  # The process of an application.
+  # The process of a test application. {#run} evaluates one line of Ruby in it, and returns the result as text.
   class Application
     attr_reader :dir
 
@@ -46,10 +46,11 @@ class JobsCase < PortalockTest
     super
   end
 
-  # A worker of the last test may still be dying, and would swallow a job of its queue.
+  # Returns a queue name that only this test uses. A worker of the previous test may still be dying, and would swallow a
+  # job from a queue with the same name.
   def own(queue) = "#{queue}-#{name}"
 
-  # Without a URL, the worker finds the server in REDIS_URL.
+  # Starts a Sidekiq worker. Without a +url+, the worker finds the lock server in REDIS_URL.
   def worker(name, url = nil, queue: name, **env)
     env = { PORTALOCK_URL: url, **env }.to_h { |key, value| [key.to_s, value&.to_s] }
     @workers[name] = application.run("worker(#{own(queue).inspect}, #{env})").to_i
@@ -60,7 +61,7 @@ class JobsCase < PortalockTest
   def kill(name)
     Process.kill(:KILL, @workers.delete(name))
   rescue Errno::ESRCH
-    nil # It has stopped.
+    nil # The worker has exited already.
   end
 
   def enqueue(limit, queue, *ids, key: name)
@@ -71,7 +72,7 @@ class JobsCase < PortalockTest
   # Lets all jobs end as soon as they have begun.
   def open_all = FileUtils.touch(path("open"))
 
-  # Spares the test the time before a retry.
+  # Waits until this many jobs are in Sidekiq's retry set, and makes them due at once.
   def retry_all(count)
     eventually("#{count} to retry") { server.run("ZCARD", "retry") == count }
     server.run("ZRANGE", "retry", 0, -1).each { |job| server.run("ZADD", "retry", "XX", 0, job) }
@@ -79,7 +80,8 @@ class JobsCase < PortalockTest
 
   def await_parked(count) = eventually("#{count} parked") { server.run("ZCARD", "schedule") == count * KINDS.size }
 
-  # The counter of turns stays. Receipts and the turns of interrupted jobs expire.
+  # Waits until the keys for parked jobs are gone. Ignores the counter of sequence numbers, which stays, and the keys
+  # that expire later: the receipts of requests, and the sequence numbers of interrupted jobs.
   def await_no_lines = eventually("no lines") { server.run("KEYS", "portalock:*").grep_v(/:turn|:receipts/).empty? }
 
   def ids(verb, kind) = journal.filter_map { |its, id| id[/\A#{kind}-(\d+)/, 1]&.to_i if its == verb }

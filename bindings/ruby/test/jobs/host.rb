@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
-# What the Rails applications for case.rb have in common. Each runs the lines of its input as code, and prints the
-# results. Its workers of Sidekiq are forks of it, because a start takes seconds.
+# The common part of the Rails applications that case.rb starts. Each application runs the lines of its input as code,
+# and prints the results. Its Sidekiq workers are forks of it, because starting Rails takes seconds.
 
 require "logger"
 require "rails"
@@ -23,7 +23,7 @@ Application.initialize!
 
 def note(*words) = File.write("journal", "#{words.join(" ")}\n", mode: "a")
 
-# Sidekiq has iterable jobs from 7.3 on. For earlier versions, this repeats what it does with an interrupted one.
+# Sidekiq has iterable jobs from 7.3 on. For earlier versions, this imitates how it pushes an interrupted job again.
 unless defined?(Sidekiq::Job::InterruptHandler)
   Sidekiq::Job.const_set(:Interrupted, Class.new(RuntimeError))
   handler = Class.new do
@@ -41,7 +41,7 @@ def enqueue(name, queue, *arguments)
   name.end_with?("RailsJob") ? job.perform_later(*arguments) : job.perform_async(*arguments)
 end
 
-# Otherwise a worker first looks for due jobs after some seconds.
+# Remove the scheduler's initial wait. A new worker would otherwise poll for due jobs only after some seconds.
 Sidekiq::Scheduled::Poller.define_method(:initial_wait) { nil }
 (Sidekiq.respond_to?(:default_configuration) ? Sidekiq.default_configuration : Sidekiq.options)
   .then { |options| options[:poll_interval_average] = 0.1 }
@@ -55,7 +55,8 @@ def worker(queue, env)
     Thread.new { Process.ppid == parent ? sleep(0.2) : exit! while parent }
     ENV.update(env)
     prepare_worker(env)
-    # With less time to stop, a thread that still waits for a job takes one along.
+    # -t gives the worker 3 s to shut down. With less, a thread could still be waiting for a job when the worker exits,
+    #   and would take one from the queue.
     words = ["-r", File.expand_path(__FILE__), "-q", queue, "-c", ENV.fetch("THREADS", "5"), "-t", "3"]
     Sidekiq::CLI.instance.tap { |cli| cli.parse(words) }.run
   end

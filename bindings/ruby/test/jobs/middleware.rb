@@ -4,7 +4,7 @@
 module Middleware
   def self.arguments(payload) = payload["args"][0].then { |it| it.is_a?(Hash) ? it["arguments"] : payload["args"] }
 
-  # Turns the key "SALT/yek" into "key", and fails if it is not sealed.
+  # Stands in for decryption: it turns the job's key "SALT/yek" into "key", and fails if the key is not in that form.
   class Unseal
     def call(_job, payload, _queue)
       Middleware.arguments(payload)[0].then { |key| key.replace(key.split("/").fetch(1).reverse) }
@@ -12,7 +12,7 @@ module Middleware
     end
   end
 
-  # Cleans up after each end that Sidekiq knows, but not in an +ensure+.
+  # Sets a tenant in each kind of thread-local, and clears it after its +yield+, but not in an +ensure+.
   class Tenant
     thread_mattr_accessor :current
 
@@ -34,7 +34,7 @@ module Middleware
     end
   end
 
-  # Reports a failure unless the job returns.
+  # Records "fine" if the job returns normally, and "broken" if it ends in any other way.
   class Metrics
     def call(_job, payload, _queue)
       outcome = "broken"
@@ -45,7 +45,8 @@ module Middleware
     end
   end
 
-  # Takes each job that is pushed during another job for a new part of its batch.
+  # Imitates batch middleware, on the server and the client side: a job that is pushed while another job runs joins that
+  # job's batch.
   class Batch
     def call(_job, payload, _queue, pool = nil)
       note("joins", payload["args"].to_s[/\w+Job-\d+/]) if pool && Thread.current[:batch]
@@ -61,7 +62,7 @@ module Middleware
     def call(job, _payload, _queue) = note("dump", "Job-0", job.as_json(except: "_context").to_json.size) && yield
   end
 
-  # Drops the jobs that have a file, as middleware for cancelled or expired jobs does.
+  # Drops each job for which the file ID-cancelled exists, as middleware for cancelled or expired jobs does.
   class Cancel
     def call(_job, payload, _queue) = File.exist?("#{payload["args"].to_s[/\w+Job-\d+/]}-cancelled") || yield
   end

@@ -13,7 +13,7 @@ databases = %w[primary two common].to_h { |name| [name, { "adapter" => "sqlite3"
 File.write("config/database.yml", { Rails.env.to_str => databases }.to_yaml)
 require_relative "host"
 
-# Before Rails 7.1, only this setting lets a part of the models switch its shard.
+# Before Rails 7.1, only this setting lets some models switch their shard while the others stay on theirs.
 settings = [ActiveRecord, ActiveRecord::Base].find { _1.respond_to?(:legacy_connection_handling) }
 settings&.legacy_connection_handling = false
 
@@ -23,7 +23,7 @@ class Sharded < ActiveRecord::Base
   connects_to shards: { default: { writing: :primary }, two: { writing: :two, reading: :two } }
 end
 
-# The models that have none.
+# The models that have no shards.
 class Common < ActiveRecord::Base
   self.abstract_class = true
   connects_to database: { writing: :common }
@@ -31,7 +31,8 @@ end
 
 def on(shard, models = ActiveRecord::Base, &) = models.connected_to(role: :writing, shard:, &)
 
-# The default shard has no replica. Rails 7 can also forbid further switches.
+# Yields on the replica of shard two, with a role that the default shard lacks. From Rails 7 on, it also forbids further
+# switches of the shard.
 def on_replica_of_two(&work)
   ActiveRecord::Base.connected_to(role: :reading, shard: :two) do
     Sharded.respond_to?(:prohibit_shard_swapping) ? Sharded.prohibit_shard_swapping(&work) : work.call
@@ -48,30 +49,31 @@ class Account < Sharded
   end
 end
 
-# Chooses its shard by itself.
+# A model whose +find+ chooses shard two by itself.
 class FindingAccount < Account
   def self.find(...) = on(:two) { super }
 end
 
-# Finds the account of the second shard only once.
+# A model whose +find+ queries shard two once, and answers from a cache after that.
 class CachingAccount < Account
   def self.find(...) = (@find ||= on(:two) { super })
 end
 
-# Needs the database without shards for each look-up.
+# A model that queries the database without shards each time a record is loaded.
 class RatedAccount < Account
   after_find { Common.connection.select_value("SELECT 1") }
 end
 
-# Has a tenant's scope, and no tenant is set yet. Rails 7 can apply such a scope to a reload.
+# A model whose default scope raises, as a tenant's scope does while no tenant is set. Rails 7 can apply such a scope to
+# a reload too.
 class ScopedAccount < Account
   default_scope(-> { raise "no tenant" }, **(ActiveRecord::VERSION::MAJOR < 7 ? {} : { all_queries: true }))
 end
 
 %i[default two].each { |shard| on(shard) { Account.connection.create_table(:accounts) { _1.integer(:balance) } } }
 
-# Returns the balance of the account that its key has memoized. The key also stands for the previous holder, which adds
-# 1 to both accounts between the look-up and the grant.
+# Returns the balance of the account that the key's proc has memoized. That proc also plays the previous holder of the
+# lock: it adds 1 to both accounts between Active Job's look-up and the grant.
 class ReadingJob < ActiveJob::Base
   class_attribute :look_up, :around_grant
   portalock_limit key: lambda { |account|
@@ -88,12 +90,13 @@ class ReadingJob < ActiveJob::Base
   def deserialize_arguments(serialized) = on(*look_up) { super }
 end
 
-# One of its limits asks for the arguments as they are.
+# A job with a second limit, which turns the reload of the arguments off.
 class UnreloadedJob < ReadingJob
   portalock_limit group: "other", reload: false
 end
 
-# The balances are 100 and 5000 at the look-up.
+# Runs the job, and returns the balance that it sees. At the look-up, the balance is 100 on the default shard and 5000
+# on shard two.
 def seen(model, look_up:, around_grant: nil, job: ReadingJob)
   { default: 100, two: 5000 }.each do |shard, balance|
     on(shard) { Account.tap(&:delete_all).create!(id: 1, balance:) }

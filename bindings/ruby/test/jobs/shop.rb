@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
-# An application with Active Record. Each way to use a lock reads a balance, and writes it back with 1 more.
+# An application with Active Record. Its jobs and requests use a lock in different ways, and each adds 1 to a balance by
+# reading it and writing it back.
 
 require "logger"
 require "rails"
@@ -8,7 +9,7 @@ require "active_record/railtie"
 ENV["DATABASE_URL"] = "sqlite3:#{Dir.pwd}/shop.sqlite3?timeout=60000&pool=20"
 require_relative "host"
 
-# What the locks protect.
+# The record whose balance the locks protect.
 class Account < ActiveRecord::Base
   has_many :orders
   after_initialize { self.currency ||= "EUR" if has_attribute?(:currency) }
@@ -16,7 +17,7 @@ class Account < ActiveRecord::Base
   def credit = update!(balance: balance.tap { sleep 0.005 } + 1)
 end
 
-# Leads to an account.
+# A record through which a job reaches an account by an association.
 class Order < ActiveRecord::Base
   belongs_to :account
 end
@@ -50,7 +51,7 @@ def enqueue_credits(queue, id, on_conflict, times)
   end
 end
 
-# The forms of a request, which run a block under the lock with this name.
+# The ways in which a request can take a lock. Each lambda runs a block under the lock with the given name.
 REQUESTS = [
   ->(name, &work) { Portalock.synchronize(name, timeout: 60, &work) },
   ->(name, &work) { Portalock.synchronize(name, timeout: 60) { Account.transaction { work.call } } },
@@ -69,7 +70,8 @@ def balance_after_requests(form)
   Account.find(id).balance
 end
 
-# Notes what it sees of its account. The key stands for the time between the look-up and the grant.
+# Returns what it sees of its account. The key's proc runs between Active Job's look-up and the grant, so the tests
+# change the account there, through +meanwhile+.
 class LookingJob < ActiveJob::Base
   class_attribute :meanwhile, :places, default: 1
   portalock_limit to: ->(*) { places }, key: ->(account) { account.id.tap { meanwhile.call(account, arguments) } }
@@ -88,20 +90,21 @@ def seen_by_job(places: 1, now: false)
   now ? LookingJob.perform_now(account) : ActiveJob::Base.execute(LookingJob.new(account).serialize)
 end
 
-# Returns the same with an application's own locator, whose records a reload would not give.
+# Like +seen_by_job+, with the application's own locator. That locator sets a memo which a plain reload would not give.
 def seen_with_own_locator
   GlobalID::Locator.use(GlobalID.app) { |id| Account.select(:id, :balance, "'located' memo").find(id.model_id) }
   seen_by_job
 end
 
-# Returns the same if the model's +find+ has a cache, or hides the changed record.
+# Like +seen_by_job+, with a model whose +find+ answers from a cache, or no longer finds the changed record.
 def seen_with_own_find(caches:)
   found = {}
   Account.define_singleton_method(:find) { |id| caches ? found[id] ||= super(id) : where(balance: 0).find(id) }
   seen_by_job
 end
 
-# Returns what a request reads under a lock, if another request has changed the cache since its own write.
+# Writes "old" to the cache in a request, lets another thread write "new", and returns what the request then reads under
+# a lock.
 def cached_under_lock(...)
   Rails.cache = ActiveSupport::Cache.lookup_store(...)
   Rails.cache.with_local_cache do
@@ -111,7 +114,7 @@ def cached_under_lock(...)
   end
 end
 
-# Hangs in a transaction.
+# A job that hangs inside a transaction until +hold_at_most+ interrupts it.
 class HangingJob < ActiveJob::Base
   portalock_limit hold_at_most: 0.5, on_overrun: :interrupt
 
