@@ -9,20 +9,22 @@ import (
 	"time"
 )
 
-// purpose says what a lock is acquired for.
+// purpose says which kind of call acquires the lock, and so how the lock will be released.
 type purpose int
 
 const (
+	// Lock or a similar method acquires the lock, and Mutex.Unlock releases it.
 	forCaller purpose = iota
-	// For a Hold, which alone can release it.
+	// Acquire or a similar method acquires the lock. Only the Hold that it returns can release the lock.
 	forHandle
-	// For a function, whose end releases it.
+	// WithLock or Campaign acquires the lock, and releases it when the program's function returns.
 	forFunction
-	// Likewise, in a campaign after a lost term.
+	// Like forFunction, but Campaign acquires the lock again after it has lost the lead.
 	forNextTerm
 )
 
-// acquire waits for the lock, without a thread of the operating system.
+// acquire waits for the lock, and blocks no thread of the operating system meanwhile. It first waits at the gate, where
+// the goroutines that share this Mutex take turns, and then for the grant from the library.
 func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (held *holding, err error) {
 	begun := time.Now()
 	c.warnIfNested(ctx, mode)
@@ -39,7 +41,7 @@ func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (h
 	}
 }
 
-// try returns nil without an error if another holder or waiter comes first.
+// try makes one attempt to get the lock. It returns nil without an error if another holder or waiter comes first.
 func (c *mutexCore) try(ctx context.Context, mode C.pl_mode, why purpose) (*holding, error) {
 	if entered, err := c.tryEnter(ctx, mode); !entered {
 		return nil, err
@@ -51,7 +53,8 @@ func (c *mutexCore) try(ctx context.Context, mode C.pl_mode, why purpose) (*hold
 	return held, err
 }
 
-// run makes one attempt after the gate. It returns when the attempt or ctx ends.
+// run makes one acquire in the library, for a goroutine that has passed the gate. It returns when the acquire or ctx
+// ends.
 func (c *mutexCore) run(
 	ctx context.Context, mode C.pl_mode, deadline time.Time, limit C.int64_t, why purpose,
 ) (*holding, error) {
@@ -100,12 +103,14 @@ func (c *mutexCore) outage() *Error {
 	return outage
 }
 
-// enter passes the gate. With WithFailWhenLocked, only a reader waits there, and only for other readers.
+// enter passes the gate, so that this goroutine is the only one that acquires through this Mutex. Normally it waits for
+// its turn. With WithFailWhenLocked, only a reader waits, and only behind other readers.
 func (c *mutexCore) enter(ctx context.Context, mode C.pl_mode, begun time.Time) error {
 	if !c.failsWhenLocked {
 		return c.awaitGate(ctx, begun)
 	}
-	// A nested reader would wait for itself, and one behind an outage for an attempt that may never end.
+	// A writer never waits, and a reader must not wait in two cases. Inside a function that holds this lock, the reader
+	// would wait for itself. While the server cannot be used, the acquire ahead of the reader may never end.
 	if c.isWriter(mode) || c.isNested(ctx, mode) || c.outage() != nil {
 		if entered, err := c.tryEnter(ctx, mode); entered || err != nil {
 			return err
@@ -122,8 +127,8 @@ func (c *mutexCore) enter(ctx context.Context, mode C.pl_mode, begun time.Time) 
 	return c.awaitGate(ctx, begun)
 }
 
-// addWaitingReader returns false if a writer has passed the gate. A writer that has cancelled its attempt does not
-// count, because that attempt is about to end.
+// addWaitingReader counts a reader that is going to wait at the gate. It returns false instead if a writer has passed
+// the gate. A writer that has cancelled its acquire is no obstacle, because that acquire is about to end.
 func (c *mutexCore) addWaitingReader() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,13 +145,14 @@ func (c *mutexCore) removeWaitingReader() {
 	c.waitingReaders--
 }
 
-// awaitGate waits for the gate. Other goroutines that use the same Mutex may come first.
+// awaitGate waits until the other goroutines that use this Mutex let this goroutine pass the gate. It fails if ctx
+// ends, the Mutex is closed, or the time of WithTimeout is up.
 func (c *mutexCore) awaitGate(ctx context.Context, begun time.Time) error {
 	if ctx.Err() != nil {
 		c.tally.endsAtOnce(outcomeOf(ctx))
 		return contextError(ctx, c.name, nil)
 	}
-	// Usually the gate is open, and no timer is needed.
+	// Usually no other goroutine uses the Mutex, so try the gate before paying for a timer.
 	select {
 	case c.gate <- struct{}{}:
 		return nil
@@ -183,7 +189,8 @@ func (c *mutexCore) gateError(status Status) *Error {
 	return newError(status, c.name+" is locked by a goroutine that uses the same Mutex")
 }
 
-// tryEnter does not wait for the gate. It only waits for a cancelled attempt that is about to end.
+// tryEnter passes the gate if no other goroutine uses the Mutex, and returns whether it has passed. It waits only if a
+// cancelled acquire still occupies the gate, because that acquire is about to end.
 func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode) (bool, error) {
 	for ctx.Err() == nil {
 		passed, ending := c.passGate(mode)
@@ -201,8 +208,9 @@ func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode) (bool, error) 
 	return false, c.refuse(ctx)
 }
 
-// passGate passes the gate if it is open, and notes the mode in the same step. Otherwise it returns the result of
-// ending.
+// passGate passes the gate if it is open. In the same step under mu it records whether a writer has passed, so that no
+// reader starts to wait behind a writer. If a cancelled acquire occupies the gate, passGate returns a channel that is
+// closed when that acquire ends.
 func (c *mutexCore) passGate(mode C.pl_mode) (passed bool, ending <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -218,7 +226,9 @@ func (c *mutexCore) passGate(mode C.pl_mode) (passed bool, ending <-chan struct{
 	}
 }
 
-// refuse counts a call that ends at the gate without a wait. It returns nil if another goroutine is the only reason.
+// refuse handles a call that cannot pass the gate and does not wait. It updates the statistics, and returns the reason:
+// ctx has ended, the Mutex is closed, or the server cannot be used. It returns nil if the only obstacle is another
+// goroutine that uses this Mutex.
 func (c *mutexCore) refuse(ctx context.Context) error {
 	if ctx.Err() != nil {
 		c.tally.endsAtOnce(outcomeOf(ctx))
@@ -235,21 +245,21 @@ func (c *mutexCore) refuse(ctx context.Context) error {
 	return nil
 }
 
-// openGate lets the next goroutine pass. The caller holds mu.
+// openGate lets the next goroutine that uses this Mutex start its acquire. The caller holds mu.
 func (c *mutexCore) openGate() {
 	c.writerPassed = false
 	<-c.gate
 }
 
-// leave is openGate for a caller that does not hold mu.
+// leave locks mu and opens the gate for the next goroutine.
 func (c *mutexCore) leave() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.openGate()
 }
 
-// ending returns a channel that is closed when the cancelled attempt has ended; nil if there is none. The caller
-// holds mu.
+// ending returns nil unless the running acquire has been cancelled. In that case it returns a channel that is closed
+// when the acquire has ended. The caller holds mu.
 func (c *mutexCore) ending() <-chan struct{} {
 	if c.attempt != nil && c.attempt.abandoned {
 		return c.attempt.done

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Contexts have no cause before Go 1.20. This context stores it, and contexts that are made from this one
-// find it as a value.
+// causeContext stores why it was cancelled, which the context package cannot do before Go 1.20. Cause finds a
+// causeContext through Value, so it also works for contexts that are derived from one.
 type causeContext struct {
 	context.Context
 	mu    sync.Mutex
@@ -29,7 +29,7 @@ func withCause(parent context.Context) (context.Context, func(error)) {
 	c := &causeContext{Context: inner}
 	return c, func(cause error) {
 		c.mu.Lock()
-		// The first cause counts, as in the context package.
+		// Only the first cancellation sets the cause, as in the context package.
 		if inner.Err() == nil {
 			c.cause = cause
 		}

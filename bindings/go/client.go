@@ -23,26 +23,28 @@ import (
 // A Client has one goroutine, which receives the events of its locks. This goroutine waits in the poller of
 // the runtime, and uses no thread of the operating system.
 type Client struct {
-	// The goroutine of the client refers only to the core. So the garbage collector can find a Client that was
-	// not closed.
+	// The goroutine that receives events refers only to core, and not to the Client. So a Client that the program has
+	// dropped without Close becomes unreachable, and its finalizer runs.
 	core *clientCore
 }
 
 type clientCore struct {
-	// closed is closed at the end of Close, and ended when the goroutine has ended.
+	// The channel closed is closed at the end of Close. The channel ended is closed when the goroutine that receives
+	// events has returned.
 	closed, ended chan struct{}
-	// A duplicate of the library's descriptor. The client closes it.
+	// ready is readable while the C library has events for this client. It is a duplicate of the library's descriptor,
+	// so the client has to close it.
 	ready   *os.File
 	threads clientThreads
 	lastTag atomic.Uintptr
 	locked  lockedNames
-	// Counts the entries of mutexes.
+	// registered counts the entries of the map mutexes, so that free can wait until the last Mutex is gone.
 	registered sync.WaitGroup
 
 	mu      sync.Mutex
 	handle  *C.pl_client
 	mutexes map[uintptr]*mutexCore
-	// The context of Shutdown; nil before that.
+	// The context that was passed to Shutdown; nil until Shutdown is called.
 	shutdown context.Context
 }
 
@@ -52,13 +54,13 @@ type clientCore struct {
 // unix:///path[?db=N&user=…&pass=…]. docs/connecting.md lists the other schemes: rediss, redis-sentinel,
 // redis-cluster, and memory for tests.
 //
-// It fails with [ErrInvalid], with [ErrUnsupported] if the scheme is unknown or the installed C library is too
-// old, and with [ErrTooManyFiles], because it opens a pipe for events.
+// NewClient fails with [ErrInvalid] for a bad URL or option, and with [ErrUnsupported] if the scheme is unknown or the
+// installed C library is too old. It can also fail with [ErrTooManyFiles], because it opens a pipe for events.
 func NewClient(url string, options ...ClientOption) (*Client, error) {
 	if err := checkLibrary(); err != nil {
 		return nil, err
 	}
-	// The log comes first, because the library may warn of the settings.
+	// Start reading the log first, because the library may warn about the settings while it makes the client.
 	logging.join()
 	client, err := newClient(url, options)
 	if err != nil {
@@ -96,7 +98,7 @@ func newClient(url string, options []ClientOption) (*Client, error) {
 	return client, nil
 }
 
-// eventFile starts the event queue of a client.
+// eventFile starts the event queue of a client, and returns a file that is readable while the queue has events.
 func eventFile(handle *C.pl_client) (*os.File, error) {
 	var fd C.int
 	var e *C.pl_error
@@ -120,8 +122,8 @@ func pollable(fd C.int) (*os.File, error) {
 	return file, nil
 }
 
-// noDescriptor returns the error for a descriptor that could not be duplicated, with the same text as the
-// library.
+// noDescriptor returns the error for a descriptor that could not be duplicated. For too many open files, it uses the
+// same message as the C library.
 func noDescriptor(number syscall.Errno) error {
 	switch number {
 	case syscall.EMFILE:
@@ -137,11 +139,12 @@ func noDescriptor(number syscall.Errno) error {
 	return newError(StatusInternal, "no descriptor for events: "+number.Error(), number)
 }
 
-// SetCredentials sets the password, and the user unless that is empty. New connections use them. Open
-// connections log in again and keep their locks; with RESP2 a lock keeps the old login until it ends.
+// SetCredentials sets the password, and also the user unless user is empty. New connections use the new credentials.
+// Open connections log in again and keep their locks. With the protocol RESP2, the connection of a lock keeps the old
+// login until the lock ends.
 //
-// It does not wait for the server: [Client.Ping] shows whether that accepts the credentials. It fails with
-// [ErrInvalid] or [ErrClosed].
+// SetCredentials does not wait for the server: [Client.Ping] shows whether the server accepts the credentials.
+// SetCredentials fails with [ErrInvalid] or [ErrClosed].
 func (c *Client) SetCredentials(user, password string) error {
 	defer runtime.KeepAlive(c)
 	handle, err := c.core.use()
@@ -183,11 +186,11 @@ func (c *Client) Ping(ctx context.Context) (time.Duration, error) {
 	}.ask(ctx, c.core)
 }
 
-// Holders returns the holders and waiters of a lock: holders first, then waiters in their order. It uses a
-// connection of its own, which the client keeps for the next question, and changes nothing.
+// Holders returns the holders and waiters of a lock: holders first, then waiters in their order. It changes nothing on
+// the server. It uses a connection of its own, which the client keeps for the next query.
 //
-// It fails with [ErrUnclear] if some members do not answer. The lock may then be held. Holders waits 1 s for
-// the answers, or most of the time until the deadline of ctx.
+// Holders fails with [ErrUnclear] if some holders or waiters do not answer. The lock may then be held. Holders waits
+// 1 s for the answers. If ctx has a deadline, it waits for most of the time until that deadline instead.
 func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 	defer runtime.KeepAlive(c)
 	return c.core.holders(ctx, name)
@@ -195,8 +198,9 @@ func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 
 // NewMutex makes a Mutex. It sends nothing to the server. It fails with [ErrInvalid] or [ErrClosed].
 //
-// The name is also the name of the lock channel: 1 to 1024 bytes of UTF-8. Names that end like another
-// channel of a lock, for example in "-lock-events", are refused. docs/options.md lists these endings.
+// The name is also the name of the lock's pub/sub channel: 1 to 1024 bytes of UTF-8. A lock uses further channels,
+// whose names add an ending such as "-lock-events", so names with these endings are refused. docs/options.md lists
+// them.
 //
 // Two Mutexes with the same name exclude each other, as if they were in different processes.
 func (c *Client) NewMutex(name string, options ...MutexOption) (*Mutex, error) {
@@ -231,8 +235,8 @@ func (c *Client) newMutex(options []MutexOption, construct constructor) (*Mutex,
 // Close closes every Mutex of the client, and then the client. This releases the held locks, and ends all
 // waits with [ErrClosed]. Further calls do nothing. The error is always nil.
 //
-// A function that runs under a lock keeps it until it returns: see [Mutex.Close]. Before an exit, use
-// [Client.Shutdown].
+// A running function of WithLock or Campaign keeps its lock until it returns: see [Mutex.Close]. Before the program
+// exits, use [Client.Shutdown].
 func (c *Client) Close() error {
 	runtime.SetFinalizer(c, nil)
 	c.core.close(closePatience)
@@ -245,7 +249,8 @@ func (c *Client) forgotten() {
 	}
 }
 
-// use returns the handle. If another goroutine closes the client afterwards, the library refuses the handle.
+// use returns the handle of the client, or ErrClosed. The caller needs no mutex to use the handle: if another goroutine
+// closes the client meanwhile, the library refuses the freed handle with an error.
 func (k *clientCore) use() (*C.pl_client, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -260,7 +265,8 @@ func (k *clientCore) shut() error {
 	return err
 }
 
-// close returns whether this call closed the client. It waits this long for functions under a lock.
+// close closes the client and its mutexes, and returns false if the client was closed before. It waits up to patience
+// for running functions of WithLock to return.
 func (k *clientCore) close(patience time.Duration) bool {
 	k.mu.Lock()
 	handle := k.handle
@@ -288,7 +294,8 @@ func (k *clientCore) close(patience time.Duration) bool {
 	return true
 }
 
-// free frees the handle after the last Mutex, because a release that outlasts Close still needs its event.
+// free frees the client's handle, but only after the last Mutex is gone. A release can still run after Close has
+// returned, and its result comes through the client's event queue.
 func (k *clientCore) free(handle *C.pl_client) {
 	k.registered.Wait()
 	k.ready.Close()

@@ -2,14 +2,14 @@ package portalock
 
 // #include <portalock.h>
 //
-// /* Without a callback, the result goes to the event queue. */
+// /* Starts an acquire without a callback, so that its result goes to the event queue of the client. */
 // static pl_status start(pl_lock *lock, pl_mode mode, int64_t timeout_ms, pl_error **error)
 // {
 //     pl_acquired_callback none = {NULL, NULL, NULL};
 //     return pl_lock_acquire_start(lock, mode, timeout_ms, none, error);
 // }
 //
-// /* The results of the function of each acquire. Go would have to allocate variables for them. */
+// /* The results of pl_lock_acquire_begin, as one value. Output parameters would make Go allocate in each acquire. */
 // typedef struct { pl_status status; bool held; pl_error *error; } outcome;
 //
 // static outcome begin_acquire(pl_lock *lock, pl_mode mode, int64_t timeout_ms)
@@ -27,9 +27,12 @@ import (
 	"time"
 )
 
-// mutexCore is a lock and its present acquire. The acquire goes through the gate and starts. It ends in
-// onAcquired, when its event comes. After a grant there is a holding, until unlock opens the gate for the
-// next goroutine.
+// mutexCore is the state of a Mutex. It owns one lock object of the C library ("the library"). That object allows one
+// acquire at a time, so goroutines take turns at the gate, a channel with room for one value.
+//
+// A goroutine passes the gate and starts an attempt, which is one acquire in the library. The attempt ends in begin if
+// it is quick, and otherwise in onAcquired, when its event comes. A grant of the lock creates a holding. unlock ends
+// the holding, and opens the gate for the next goroutine.
 type mutexCore struct {
 	client    *clientCore
 	tag       uintptr
@@ -40,82 +43,96 @@ type mutexCore struct {
 	limit     holdLimit
 
 	failsWhenLocked, isSemaphore bool
-	// All names of a lock set, and else only name.
+	// The names of the locks that this Mutex takes. Only a lock set has more than one.
 	names []string
-	// The names that a lock set holds exclusively; nil if this is no set.
+	// The names that a lock set holds exclusively; nil if this Mutex is not a lock set.
 	written map[string]bool
-	// Full from the start of an attempt until the attempt has failed, its lock is released, or limit and grace are over.
+	// A goroutine passes the gate by sending to this channel, and the others then have to wait. The gate opens again
+	// when the goroutine's acquire fails, when the lock is released, or when the time of WithHoldAtMost and the grace
+	// after it are over.
 	gate chan struct{}
-	// shut is closed by Close, and freed when Close has nothing more to wait for.
+	// Close closes the channel shut at once. The channel freed is closed later, when the lock has been given up and
+	// Close has nothing more to wait for.
 	shut, freed chan struct{}
-	// Why Shutdown has no confirmation of the release. Written before freed is closed.
+	// The error of the last release of a closed Mutex, for Shutdown to return. It is written before freed is closed.
 	unconfirmed error
 
-	// Held from the start of a release to its result, so that released never has more than one. It guards disposed.
+	// releaseMu is held from the start of a release until its result arrives, so that the channel released never gets
+	// two results at once. releaseMu also guards disposed, which is true once the handle is freed.
 	releaseMu sync.Mutex
 	released  chan error
 	disposed  bool
 
-	// Held for short calls only. Never lock it while the mu of the client is held.
+	// mu guards the fields below, and is held only for short calls. Never lock it while you hold clientCore.mu: retire
+	// locks the two in the opposite order, so that could deadlock.
 	mu      sync.Mutex
 	handle  *C.pl_lock
 	attempt *attempt
 	held    *holding
 	late    lateReleases
-	// For WithFailWhenLocked: whether a writer has passed the gate, and how many readers wait there. No writer passes
-	// while a reader waits, so a reader that was admitted never waits for a writer.
+	// With WithFailWhenLocked, these say whether a writer has passed the gate, and how many readers wait at the gate.
+	// No writer may pass while a reader waits, so a reader that was allowed to wait never ends up behind a writer.
 	writerPassed   bool
 	waitingReaders int
-	// Who has begun the latest attempt.
+	// Who began the latest attempt. If the attempt gets the lock, its holding gets a copy.
 	taker taker
-	// True once the holding of a function was released before that function's end. See caller.
+	// True once the lock of a WithLock call has been released before its function returned. From then on the Mutex
+	// records which goroutine locks it, so that the end of WithLock cannot release another goroutine's lock.
 	releasedEarly bool
-	// The latest one, which may have ended.
+	// The latest request that Verify has sent to the server. The request may have ended already.
 	verification *verification
-	// The holding that unlock releases at present. It opens the gate next.
+	// The holding whose release is under way in unlock, or nil. unlock opens the gate when that release has ended.
 	releasing *holding
-	// The handle of a Mutex that was closed during the function of WithLock, or during a release. The end of that
-	// function, or else of the release, frees it. keptFor is the holding of the function.
+	// kept is the handle of a closed Mutex that Close could not free yet, because a function of WithLock or a release
+	// was still running. The end of that function, or else of the release, frees the handle. keptFor is the holding
+	// under which the function runs.
 	kept    *C.pl_lock
 	keptFor *holding
 }
 
+// attempt is an acquire that goes on in the library, and whose result comes as an event.
 type attempt struct {
-	// Closed at the end. err and holding are written before that.
+	// done is closed when the attempt ends. err and holding are written before that.
 	done    chan struct{}
 	err     error
 	holding *holding
-	// True if the attempt was cancelled.
+	// True if the goroutine has cancelled the attempt, and no longer waits for its result.
 	abandoned bool
 	trouble   *Error
 	scoped    bool
 }
 
-// taker says who can release a holding.
+// taker says who has acquired the lock, which decides who may release it.
 type taker struct {
-	// The goroutine that has locked, if it is known. A Hold needs none.
+	// The goroutine that has acquired the lock, or unknownGoroutine. It is never recorded if needsHandle is set.
 	owner goroutine
-	// True if only a Hold can release it.
+	// True if the lock was taken with Acquire or a similar method. Only the Hold that this method returned can release
+	// the lock, and Mutex.Unlock cannot.
 	needsHandle bool
 }
 
-// holding lasts from a grant to its release.
+// holding is this package's record of one grant of the lock. It lasts until the release, even if the lock is lost
+// before that.
 type holding struct {
-	// Closed when the lock is lost, or the Mutex is closed. err is written before that. ended makes it, because most
-	// programs do not need it.
+	// over is closed when the lock is lost or the Mutex is closed, and err then says why. The method ended creates the
+	// channel on demand, because most programs never ask for it.
 	over chan struct{}
 	err  error
 	id   C.pl_hold
-	// True if the end of WithLock releases it.
+	// True if this holding belongs to a call of WithLock, which releases the lock when its function returns.
 	scoped bool
-	// True if the program was told that the lock is not held. After a pause of the process the hold may still go on.
+	// True if Held or CertainFor has told the program that the lock is not held. After a pause of the process the hold
+	// can go on in spite of that answer, but Campaign has to treat it as lost.
 	denied bool
-	// True if UnlockUnused came after Close. The end of WithLock then gives the period back.
+	// True if the program called UnlockUnused or ReleaseUnused after Close, while the function of WithLock still ran.
+	// The end of WithLock then removes the period of WithHoldAtLeast.
 	unused atomic.Bool
 	taker
-	// True if an Unlock of its owner counted for an earlier holding, but may have been meant for this one.
+	// True if the goroutine that owns this holding has called Unlock, and the call was counted as the late release of
+	// its earlier, expired holding. The call may have been meant for this holding instead: see lateReleases.of.
 	mayBeUnlocked bool
-	// With a limit: the timer of the limit or the grace, and whether both are over.
+	// With WithHoldAtMost, timer waits first for the time limit, and then for the grace. openedGate is true if both are
+	// over, so that the gate was opened for the next goroutine without a release.
 	timer      *time.Timer
 	openedGate bool
 }
@@ -139,8 +156,9 @@ func (c *mutexCore) use() (*C.pl_lock, error) {
 	return c.handle, nil
 }
 
-// begin starts an attempt, and waits up to 3 ms for its end. It returns the holding if the lock is held by then,
-// and otherwise the attempt. The caller has passed the gate. If begin fails, it opens the gate.
+// begin starts an acquire in the library, and waits up to 3 ms for its end. It returns the holding if the lock is held
+// by then, and otherwise the attempt to wait for. The caller must have passed the gate. If begin fails, it opens the
+// gate again.
 func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holding, *attempt, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -172,12 +190,15 @@ func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holdin
 	return nil, c.attempt, nil
 }
 
-// Each goroutine that itself asks the server uses a thread meanwhile. So only a few do that at the same time.
+// mostAsking is how many goroutines of the process may be in pl_lock_acquire_begin at once. That call is the fastest
+// way to a free lock, but it blocks a thread of the operating system while it asks the server. Further goroutines leave
+// their acquire to the library's own thread.
 const mostAsking = 2
 
 var asking atomic.Int32
 
-// beginOrStart returns whether the lock is held. If it is not, an event comes at the end of the attempt.
+// beginOrStart starts an acquire in the library, and returns whether the lock is held already. If it returns false
+// without an error, the acquire goes on, and an event brings the result.
 func (c *mutexCore) beginOrStart(mode C.pl_mode, limit C.int64_t) (bool, error) {
 	if asking.Add(1) > mostAsking {
 		asking.Add(-1)
@@ -193,8 +214,9 @@ func (c *mutexCore) start(mode C.pl_mode, limit C.int64_t) error {
 	return failure(C.start(c.handle, mode, limit, &e), e)
 }
 
-// abandon cancels an attempt, and returns whether the attempt was still running. It does not wait for the end
-// of the attempt. If the attempt still gets the lock, the lock is released at once. Otherwise it counts as outcome.
+// abandon cancels an attempt without waiting for its end, and returns whether the attempt was still running. If the
+// attempt gets the lock all the same, the lock is released at once. Otherwise the statistics count the attempt under
+// outcome, which is StatusTimeout or StatusCancelled.
 func (c *mutexCore) abandon(a *attempt, outcome Status) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -223,10 +245,11 @@ func (c *mutexCore) onAcquired(e event) {
 	}
 }
 
-// holds returns whether the library holds the lock, however long ago that was verified.
+// holds returns whether the library still regards the lock as held, however long ago the server last confirmed that.
 func (c *mutexCore) holds() bool { return C.pl_lock_verified_age(c.handle) >= 0 }
 
-// tell notes an answer to the program about whether the lock is held, and returns it. The caller holds mu.
+// tell returns held, which is the answer that the program is about to get from Held or CertainFor. It records a
+// negative answer in the present holding, for wasLost. The caller holds mu.
 func (c *mutexCore) tell(held bool) bool {
 	if c.held != nil && !held {
 		c.held.denied = true
@@ -234,7 +257,8 @@ func (c *mutexCore) tell(held bool) bool {
 	return held
 }
 
-// wasLost returns whether a holding has ended with a loss, or the program had reason to think so.
+// wasLost returns whether a holding has ended with a loss, or the program was told during the holding that the lock is
+// not held.
 func (c *mutexCore) wasLost(held *holding) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -243,7 +267,8 @@ func (c *mutexCore) wasLost(held *holding) bool {
 
 func (c *mutexCore) grant(a *attempt) {
 	if a.abandoned {
-		// That can wait for the server, and the next event may be a loss.
+		// Nobody wants this grant, so release it. The release can wait for the server, and needs a goroutine of its
+		// own: waiting here would hold up the client's next event, which may report a loss.
 		go c.giveBack(a, c.handle, C.pl_lock_latest_hold(c.handle))
 		return
 	}
@@ -251,7 +276,7 @@ func (c *mutexCore) grant(a *attempt) {
 	close(a.done)
 }
 
-// hold records that the lock is held from now on.
+// hold records a grant as the present holding, and starts the timer of WithHoldAtMost. The caller holds mu.
 func (c *mutexCore) hold(scoped bool) *holding {
 	held := &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped, taker: c.taker}
 	if c.limit.span > 0 {
@@ -262,7 +287,8 @@ func (c *mutexCore) hold(scoped bool) *holding {
 	return held
 }
 
-// giveBack releases the grant of an abandoned attempt, together with its period, and then ends the attempt.
+// giveBack releases a lock that was granted to a cancelled attempt, and then ends the attempt. It also removes the
+// period of WithHoldAtLeast, because no work was done under the lock.
 func (c *mutexCore) giveBack(a *attempt, handle *C.pl_lock, hold C.pl_hold) {
 	_ = c.releaseUnused(handle, hold)
 	c.mu.Lock()
@@ -290,13 +316,15 @@ func (c *mutexCore) onTrouble(trouble *Error) {
 func (c *mutexCore) onLost(loss *Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// If the library holds the lock, the loss is that of an earlier holding, and Unlock has returned it.
+	// If the library holds the lock now, the event is late. It belongs to an earlier holding, whose Unlock has already
+	// returned the loss.
 	if c.held != nil && !c.holds() {
 		c.held.end(loss)
 	}
 }
 
-// end ends the holding with an error. The caller holds the mu of the mutexCore.
+// end records why the holding has ended, and wakes the goroutines that wait on Lost. Only the first error counts. The
+// caller holds mutexCore.mu.
 func (h *holding) end(err error) {
 	if h.err != nil {
 		return
@@ -307,7 +335,8 @@ func (h *holding) end(err error) {
 	}
 }
 
-// ended returns the channel that is closed at the end. The caller holds the mu of the mutexCore.
+// ended returns a channel that is closed when the holding ends with an error, such as a loss. The caller holds
+// mutexCore.mu.
 func (h *holding) ended() <-chan struct{} {
 	if h.over == nil {
 		h.over = make(chan struct{})
@@ -318,16 +347,19 @@ func (h *holding) ended() <-chan struct{} {
 	return h.over
 }
 
-// releaseCall says who asks for a release.
+// releaseCall describes a request to release the lock. The request comes from Mutex.Unlock, from a Hold, or from the
+// end of WithLock.
 type releaseCall struct {
-	// The holding of a Hold if byHandle is set, and else that of a function that ends. Unlock names none.
+	// own is the holding to release. It comes from a Hold if byHandle is set, and otherwise from the end of WithLock.
+	// It is nil for Mutex.Unlock, which does not say which grant it means.
 	own      *holding
 	byHandle bool
-	// True if the period is to be given back.
+	// True if the release also removes the period of WithHoldAtLeast, as UnlockUnused does.
 	unused bool
 }
 
-// unlock does not hold mu during the release, because the release may wait for the server.
+// unlock releases the lock, and opens the gate for the next goroutine. It does not hold mu during the release, because
+// the release may wait for the server.
 func (c *mutexCore) unlock(call releaseCall) error {
 	handle, held, err := c.letGo(call)
 	if err != nil {
@@ -350,8 +382,8 @@ func (c *mutexCore) unlock(call releaseCall) error {
 	return err
 }
 
-// endRelease takes the result of a release. It returns whether Close has left the handle to unlock, and the error for
-// the caller of unlock.
+// endRelease records that a release has ended with err. It returns true if Close came during the release and kept the
+// handle, which unlock then has to free. It also returns the error for unlock to report.
 func (c *mutexCore) endRelease(held *holding, err error) (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -365,8 +397,9 @@ func (c *mutexCore) endRelease(held *holding, err error) (bool, error) {
 	return c.kept != nil, err
 }
 
-// letGo takes the holding to release. With an error it returns a handle only if Close has kept that for the function
-// that ends.
+// letGo checks that the call may release the present holding, moves that holding to c.releasing, and returns it with
+// the handle. If letGo fails, the handle is nil, except at the end of a WithLock whose Mutex was closed. The caller
+// then has to free the handle.
 func (c *mutexCore) letGo(call releaseCall) (*C.pl_lock, *holding, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -389,7 +422,9 @@ func (c *mutexCore) letGo(call releaseCall) (*C.pl_lock, *holding, error) {
 	return c.handle, held, nil
 }
 
-// letGoAfterClose returns the handle that Close has kept, if the call is the end of its function. The caller holds mu.
+// letGoAfterClose handles a release of a closed Mutex. If Close has kept the handle for a running WithLock, and the
+// call is the end of that WithLock, it returns the handle. Otherwise it returns nil, and at most records that the end
+// of WithLock has to remove an unused period. The caller holds mu.
 func (c *mutexCore) letGoAfterClose(call releaseCall) *C.pl_lock {
 	if c.keptFor == nil || call.own != nil && call.own != c.keptFor {
 		return nil
@@ -403,7 +438,7 @@ func (c *mutexCore) letGoAfterClose(call releaseCall) *C.pl_lock {
 	return nil
 }
 
-// close returns whether this call closed the Mutex, and whether the lock was held.
+// close closes the Mutex. It returns false as first if the Mutex was closed before, and says whether the lock was held.
 func (c *mutexCore) close() (first, held bool) {
 	finish, held := c.retire()
 	if finish != nil {
@@ -412,7 +447,8 @@ func (c *mutexCore) close() (first, held bool) {
 	return finish != nil, held
 }
 
-// retire closes the Mutex for the program. finish does the part that can wait; it is nil if the Mutex was closed before.
+// retire marks the Mutex as closed, so that further calls fail, and does not block. The caller then has to call finish,
+// which does the part of Close that can wait for the server. finish is nil if the Mutex was closed before.
 func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -423,7 +459,9 @@ func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 	c.setHeld(nil)
 	c.handle, c.attempt = nil, nil
 	close(c.shut)
-	// The release may still wait for a thread. A free would release too, but give no period back, and have no result.
+	// A release is under way, and may not have reached the library yet. Keep the handle until unlock has finished.
+	// Freeing the handle would also release the lock, but would not remove an unused period of WithHoldAtLeast, or
+	// report the server's answer to Shutdown.
 	if c.releasing != nil && (c.hasPeriod || c.client.shuttingDown() != nil) {
 		c.kept = handle
 		return func() {}, false
@@ -432,7 +470,8 @@ func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 		held.stopTimer()
 		held.end(c.closedError())
 		if held.scoped {
-			// The next holder must not start while the function cleans up.
+			// The function of WithLock still runs. Keep the lock until it returns, so that the next holder does not
+			// start while the function cleans up.
 			c.kept, c.keptFor = handle, held
 			return func() {}, true
 		}
@@ -442,7 +481,8 @@ func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 	}
 	C.pl_lock_cancel(handle)
 	return func() {
-		// The event of a grant may be on its way.
+		// The library may have granted the lock just before the cancellation, and the event has not arrived yet.
+		// Release such a grant as unused, so that it leaves no period of WithHoldAtLeast behind.
 		_ = c.releaseUnused(handle, C.pl_lock_latest_hold(handle))
 		c.free(handle, nil)
 		a.err = c.closedError()
@@ -450,7 +490,8 @@ func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 	}, false
 }
 
-// retireAll retires all mutexes before one of them releases its lock, which another might get.
+// retireAll marks all the mutexes as closed, and returns the functions that finish closing them. No lock is released
+// before all are marked, because one of the other mutexes could be waiting for that lock, and would get it.
 func retireAll(mutexes []*mutexCore) (finishes []func()) {
 	for _, mutex := range mutexes {
 		if finish, _ := mutex.retire(); finish != nil {
@@ -460,7 +501,9 @@ func retireAll(mutexes []*mutexCore) (finishes []func()) {
 	return finishes
 }
 
-// free frees the handle of a closed Mutex, and ends its holding if there is one.
+// free frees the handle of a closed Mutex, which also releases the lock. If there is a holding, free first releases it
+// explicitly in two cases: to remove an unused period of WithHoldAtLeast, and to get the server's confirmation during
+// Shutdown.
 func (c *mutexCore) free(handle *C.pl_lock, held *holding) {
 	switch ctx := c.client.shuttingDown(); {
 	case held == nil:
@@ -473,10 +516,11 @@ func (c *mutexCore) free(handle *C.pl_lock, held *holding) {
 	close(c.freed)
 }
 
-// How long Close waits for the functions of WithLock. It needs a limit, because one of them may be its caller.
+// closePatience is how long Close waits for running functions of WithLock to return. The wait needs a limit, because
+// such a function may itself have called Close.
 const closePatience = 500 * time.Millisecond
 
-// awaitFreed waits until these closed mutexes have released their locks, or for this time.
+// awaitFreed waits until these closed mutexes have released their locks, but no longer than patience.
 func awaitFreed(patience time.Duration, mutexes ...*mutexCore) {
 	late := time.NewTimer(patience)
 	defer late.Stop()

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// A context that goes on for this long after its deadline is not bound by it. A wrapper that detaches a context may
-// still report its deadline, and so may a context with a fake clock.
+// If a context has still not ended mostLate after its deadline, the package ignores that deadline. Such contexts exist:
+// a wrapper that detaches a context from its parent may still report the parent's deadline, and a context may use a
+// fake clock.
 const mostLate = time.Second
 
 var noDeadline time.Time
@@ -22,8 +23,9 @@ func deadlineOf(ctx context.Context) time.Time {
 	return noDeadline
 }
 
-// waitLimit returns how long the library may wait in an acquire that began at this time. The library has to know the
-// deadline too: otherwise a busy lock is handed to waiters that are about to leave.
+// waitLimit returns the timeout in milliseconds for the library's acquire. That is the rest of WithTimeout, counted
+// from begun, or the time until the context's deadline if that is shorter. The library has to know the deadline, or it
+// would hand a busy lock to waiters that are about to give up.
 func (c *mutexCore) waitLimit(deadline, begun time.Time) C.int64_t {
 	limit := C.int64_t(C.PL_WAIT_FOREVER)
 	if c.timeout > 0 {
@@ -37,7 +39,8 @@ func (c *mutexCore) waitLimit(deadline, begun time.Time) C.int64_t {
 	return limit
 }
 
-// atLeastOneMillisecond converts the time left for an acquire. A limit of 0 would mean a single attempt.
+// atLeastOneMillisecond converts the time that is left for an acquire to milliseconds. It never returns 0, which the
+// library would take as a request for one attempt without a wait.
 func atLeastOneMillisecond(left time.Duration) C.int64_t {
 	if left < time.Millisecond {
 		return 1
@@ -45,8 +48,9 @@ func atLeastOneMillisecond(left time.Duration) C.int64_t {
 	return milliseconds(left)
 }
 
-// blameDeadline turns a failure after the deadline of ctx into the error of ctx, whose timer can be later than the
-// library's. It returns nil if ctx outlives its deadline, so that the acquire has to go on.
+// blameDeadline returns the error to report for a failed acquire. The library's timer can fire just before that of ctx.
+// So after a retryable failure past the deadline, blameDeadline waits for ctx to end, and returns the error of ctx. It
+// returns nil if ctx does not end within mostLate, and the caller then has to acquire again.
 func (c *mutexCore) blameDeadline(ctx context.Context, deadline time.Time, failed *Error) *Error {
 	if deadline.IsZero() || !failed.Retryable || time.Now().Before(deadline) {
 		return failed

@@ -20,13 +20,13 @@
 // A held lock can be lost: the server restarts, the network fails, or a person ends the connection. Then the
 // channel of [Mutex.Lost] is closed, [Mutex.WithLock] ends its context, and [Mutex.Unlock] returns [ErrLost].
 //
-// If the network falls silent, that happens after the session timeout ([WithSessionTimeout]). The program then
-// has the grace ([WithGrace]) to stop its work, before another client can get the lock.
+// If the network falls silent, the lock counts as lost after the session timeout ([WithSessionTimeout]). The program
+// then has a further time, the grace ([WithGrace]), to stop its work before another client can get the lock.
 //
-// A holder that stalls for a while may notice the loss too late, when another holder already works. A
-// resource is safe from this if it refuses old values of [Hold.FencingToken]. A [Hold] stands for one grant, and
-// comes from [Mutex.Acquire] or [HoldOf]. Do not ask the Mutex for the token: a late goroutine can get that of the next
-// holder.
+// A holder that stalls for a while may notice the loss too late, when another holder already works. A resource is safe
+// from this if it refuses old values of [Hold.FencingToken]. A [Hold] stands for one grant, and comes from
+// [Mutex.Acquire] or [HoldOf]. Do not ask the Mutex for the token: a goroutine that asks after its lock was lost can
+// get the token of the next holder.
 //
 // # Errors
 //

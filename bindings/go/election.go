@@ -10,12 +10,13 @@ import (
 	"unsafe"
 )
 
-// Campaign takes part in the election that this lock stands for. It calls lead for each term, as [Mutex.WithLock]
-// does: the context of lead ends when the term is lost. After a lost term Campaign campaigns again, however lead has
-// learned of the loss, and whatever it returns.
+// Campaign takes part in a leader election, in which the holder of this lock is the leader. Each time it gets the lock,
+// a term begins, and Campaign calls lead as [Mutex.WithLock] would: the context of lead ends when the lock is lost.
+// After a loss, Campaign waits for the lock again, however lead has learned of the loss, and whatever lead returns.
 //
-// To resign, end ctx, or return from lead during the term. Campaign then returns what WithLock returns. Watchers see
-// the label of [WithLabel]. [HoldOf] finds the [Hold] of a term in its context.
+// To resign, end ctx, or return from lead while the lock is still held. Campaign then returns what WithLock returns.
+// Callers of [Client.WatchLeader] see the label of [WithLabel]. [HoldOf] finds the [Hold] of a term in the context of
+// lead.
 func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) error) error {
 	for why := forFunction; ; why = forNextTerm {
 		held, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, why, lead)
@@ -25,9 +26,10 @@ func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) er
 	}
 }
 
-// WatchLeader calls f with the holder of the lock, at first and within a second of each change, until ctx ends. The
-// holder is nil without an error only if nobody leads. While the leader is not known, f gets the reason in err, and the
-// watch goes on: [ErrUnclear] if members do not answer, or why the server cannot be used.
+// WatchLeader calls f with the holder of the lock, once at the start and then within a second of each change, until ctx
+// ends. The holder is nil without an error only if nobody leads. While the leader is not known, f gets the reason in
+// err, and WatchLeader keeps watching. The reason is [ErrUnclear] if holders or waiters do not answer, and otherwise
+// says why the server cannot be used.
 //
 // WatchLeader returns the error of ctx, [ErrClosed], or an error that a retry cannot help with. It uses a connection
 // and two threads of the operating system.

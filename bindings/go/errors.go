@@ -42,7 +42,7 @@ const (
 
 // Use these values with errors.Is.
 var (
-	// ErrTimeout: the time of [WithTimeout], or the time for an answer, was up.
+	// ErrTimeout: the time of [WithTimeout] was up, or an answer did not come in time.
 	ErrTimeout error = StatusTimeout
 	// ErrLocked: another holder or waiter comes first, and the caller did not want to wait.
 	ErrLocked error = StatusLocked
@@ -78,9 +78,9 @@ var (
 	ErrUnsupported error = StatusUnsupported
 	// ErrInternal: a fault of the library. Please report it.
 	ErrInternal error = StatusInternal
-	// ErrUnclear: some members of the lock do not answer, so the state of the lock is unknown.
+	// ErrUnclear: some holders or waiters of the lock do not answer, so the state of the lock is unknown.
 	ErrUnclear error = StatusUnclear
-	// ErrFence: the server cannot increase the key of the fencing counter.
+	// ErrFence: the server cannot increase the counter from which fencing tokens come.
 	ErrFence error = StatusFence
 	// ErrTLS: the TLS handshake with the server failed.
 	ErrTLS error = StatusTLS
@@ -98,8 +98,8 @@ func (s Status) Error() string {
 	return C.GoString(C.pl_status_name(C.pl_status(s)))
 }
 
-// retryable returns what pl_error_retryable returns for an error with this status. Events have a status, but
-// not this value.
+// retryable returns whether a call that failed with this status can succeed later. It repeats the rule of
+// pl_error_retryable, which needs a pl_error, while an event has only a status.
 func (s Status) retryable() bool {
 	switch s {
 	case StatusTimeout, StatusLocked, StatusActive, StatusLost, StatusRefused, StatusUnreachable,
@@ -125,8 +125,8 @@ type Error struct {
 // Error returns the message, with the name of the package in front.
 func (e *Error) Error() string { return "portalock: " + e.Message }
 
-// Is returns whether target is the status of this error, or one of its causes. A cause is the end of a
-// context, the earlier trouble with the server, or the error of a function that ran under the lock.
+// Is returns whether target is the status of this error, or one of its causes. A cause is the error of a context that
+// has ended, an earlier failure to use the server, or the error of a function that ran under the lock.
 func (e *Error) Is(target error) bool {
 	if status, ok := target.(Status); ok && status == e.Status {
 		return true
@@ -169,8 +169,8 @@ func closedError(what string) *Error {
 	return newError(StatusClosed, what+" is closed")
 }
 
-// contextError returns the error for a context that has ended. It includes the earlier trouble with the
-// server, if there was any. Otherwise "deadline exceeded" could mean a busy lock or a missing server.
+// contextError returns the error for a context that has ended. If the server could not be used before that, trouble
+// says why, and the error includes it. Otherwise "deadline exceeded" would not tell a busy lock from a missing server.
 func contextError(ctx context.Context, name string, trouble *Error) *Error {
 	cause := ctx.Err()
 	if trouble == nil {
@@ -180,7 +180,7 @@ func contextError(ctx context.Context, name string, trouble *Error) *Error {
 	return newError(StatusCancelled, words, cause, trouble)
 }
 
-// failure converts and frees the error of a call. It returns nil for PL_OK.
+// failure converts the result of a call of the C library to a Go error, and frees raw. It returns nil for PL_OK.
 func failure(status C.pl_status, raw *C.pl_error) error {
 	if status == C.PL_OK {
 		return nil

@@ -23,7 +23,7 @@ package portalock
 //     return PL_OK;
 // }
 //
-// /* The tag is a number, because C must not keep a Go pointer. */
+// /* Stores the tag by which an event finds its Mutex. The tag is a number, because C must not keep a Go pointer. */
 // static pl_status set_tag(pl_lock *lock, uintptr_t tag)
 // {
 //     return pl_lock_set_data(lock, (void *)tag, NULL);
@@ -32,7 +32,7 @@ import "C"
 
 import "os"
 
-// event is a copy of an event of the library. The original is freed.
+// event is a copy in Go memory of an event of the C library, so that the original can be freed at once.
 type event struct {
 	kind   int
 	status Status
@@ -50,7 +50,8 @@ func (e event) result() error {
 // constructor calls a function of the library that makes a lock object.
 type constructor func(*C.pl_client, *C.pl_lock_options, **C.pl_lock, **C.pl_error) C.pl_status
 
-// add makes a lock. Its events carry the tag of the lock. It does not hold mu meanwhile, because each event needs that.
+// add makes a lock object in the library, and registers it under a new tag, a number by which its events find it. add
+// does not hold k.mu while it makes the object, because that can be slow, and the delivery of each event needs k.mu.
 func (k *clientCore) add(s *mutexSettings, construct constructor) (*mutexCore, error) {
 	client, err := k.use()
 	if err != nil {
@@ -74,7 +75,7 @@ func (k *clientCore) add(s *mutexSettings, construct constructor) (*mutexCore, e
 	return mutex, nil
 }
 
-// register returns false if the client was closed meanwhile, or shuts down.
+// register makes the client deliver events to this mutex. It returns false if the client is closed or is shutting down.
 func (k *clientCore) register(mutex *mutexCore) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -102,9 +103,10 @@ func (k *clientCore) pump(handle *C.pl_client) {
 	pumpEvents(k.ready, func() bool { return k.handleNext(handle) })
 }
 
-// pumpEvents calls handleNext until ready is closed. It never reads from the descriptor, which is readable as
-// long as there are events. The runtime reports only changes of the descriptor. So it must check the queue
-// before each wait. RawConn.Read does this after it has cleared earlier changes, so no event is missed.
+// pumpEvents calls handleNext for each event until the file ready is closed. It never reads from the file, which is
+// readable as long as there are events. Go's poller reports only the moment when a file becomes readable, so the queue
+// has to be checked before each wait. RawConn.Read calls handleNext after it has cleared earlier notifications and
+// before it waits, so no event is missed.
 func pumpEvents(ready *os.File, handleNext func() bool) {
 	poller, err := ready.SyscallConn()
 	for err == nil {

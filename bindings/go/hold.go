@@ -11,41 +11,41 @@ import (
 	"unsafe"
 )
 
-// Hold is one grant of a lock, a lock set or a semaphore. It never answers for a later grant, and never ends one. The
-// methods of [Mutex] cannot promise that, so use a Hold with [WithFencing] and [WithHoldAtMost]. All goroutines can use
-// the same Hold.
+// Hold is one grant of a lock, a lock set or a semaphore. Its methods concern only this grant, even after the same
+// Mutex was acquired again. The methods of [Mutex] cannot promise that, so use a Hold with [WithFencing] and
+// [WithHoldAtMost]. All goroutines can use the same Hold.
 //
-// Release a Hold even after its loss. Until then its Mutex is in use: the next acquire waits, or is refused. Only
-// [WithHoldAtMost] ends that without a release.
+// Release a Hold even after its lock was lost. Until the release, its Mutex is in use: the next acquire waits, or is
+// refused. Only the time limit of [WithHoldAtMost] makes the Mutex available again without a release.
 //
-// [Mutex.Acquire] and [Semaphore.AcquireHold] return a Hold, and [HoldOf] finds that of [Mutex.WithLock].
+// [Mutex.Acquire] and [Semaphore.AcquireHold] return a Hold. Inside [Mutex.WithLock], get the Hold with [HoldOf].
 type Hold struct {
 	mutex *Mutex
 	held  *holding
 	mode  C.pl_mode
 	slots []int
-	// True if the Mutex was made for this grant alone, so that the release has to close it.
+	// True for a permit of a Semaphore, whose Mutex was made for this grant alone. The release then closes the Mutex.
 	ownsMutex bool
-	// Held during each release of this grant. A second release fails at once, and its caller may then close the Mutex.
-	// Without releaseMu, that could free the handle before the first release has reached the library.
+	// releaseMu makes a second release of this Hold wait for the first. Otherwise the second would fail at once, and
+	// its caller could close the Mutex and free the handle before the first release has reached the library.
 	releaseMu sync.Mutex
-	// The Hold that HoldOf found before this one was added to the context.
+	// The Hold of the enclosing WithLock call if such calls are nested, and otherwise nil.
 	outer *Hold
 }
 
-// Acquire is like [Mutex.Lock], and returns the Hold of the grant. [Mutex.Unlock] does not release it: call
-// [Hold.Release]. Do that after a loss too, before the next acquire, which would otherwise wait for that release.
+// Acquire is like [Mutex.Lock], and returns the Hold of the grant. Release the lock with [Hold.Release], because
+// [Mutex.Unlock] cannot release a Hold. Call Release after a loss too, or the next acquire of this Mutex waits for it.
 func (m *Mutex) Acquire(ctx context.Context) (*Hold, error) {
 	return m.acquire(ctx, C.PL_MODE_EXCLUSIVE, forHandle)
 }
 
-// RAcquire is [Mutex.Acquire] for a reader, as in [Mutex.RLock].
+// RAcquire is like [Mutex.Acquire], but shares the lock with other readers, as [Mutex.RLock] does.
 func (m *Mutex) RAcquire(ctx context.Context) (*Hold, error) {
 	return m.acquire(ctx, C.PL_MODE_SHARED, forHandle)
 }
 
-// TryAcquire is [Mutex.Acquire] with one attempt, as in [Mutex.TryLock]. It returns nil without an error if another
-// holder or waiter comes first, so check the Hold as well as the error:
+// TryAcquire is like [Mutex.Acquire], but makes only one attempt, as [Mutex.TryLock] does. It returns nil without an
+// error if another holder or waiter comes first, so check the Hold as well as the error:
 //
 //	hold, err := mutex.TryAcquire(ctx)
 //	if err != nil {
@@ -59,7 +59,8 @@ func (m *Mutex) TryAcquire(ctx context.Context) (*Hold, error) {
 	return m.tryAcquire(ctx, C.PL_MODE_EXCLUSIVE)
 }
 
-// TryRAcquire is [Mutex.TryAcquire] for a reader. It too returns nil without an error if the lock is busy.
+// TryRAcquire is like [Mutex.TryAcquire], but shares the lock with other readers. It too returns nil without an error
+// if the lock is busy.
 func (m *Mutex) TryRAcquire(ctx context.Context) (*Hold, error) {
 	return m.tryAcquire(ctx, C.PL_MODE_SHARED)
 }
@@ -84,9 +85,9 @@ func (m *Mutex) tryAcquire(ctx context.Context, mode C.pl_mode) (*Hold, error) {
 
 type holdKey struct{}
 
-// HoldOf returns the Hold under which a function runs, from its context or from one made from that. This works for
-// every WithLock, for WithRLock, WithPermit and WithPermits, and for a term of [Mutex.Campaign]. If such calls are
-// nested, it returns the innermost Hold. It returns nil for any other context.
+// HoldOf returns the Hold under which a function runs. Pass the context that the function got, or one derived from it.
+// This works for the functions of every WithLock, of WithRLock, WithPermit and WithPermits, and of [Mutex.Campaign]. If
+// such calls are nested, HoldOf returns the innermost Hold. It returns nil for any other context.
 func HoldOf(ctx context.Context) *Hold {
 	hold, _ := ctx.Value(holdKey{}).(*Hold)
 	return hold
@@ -98,11 +99,13 @@ func (h *Hold) addTo(ctx context.Context) context.Context {
 	return context.WithValue(ctx, holdKey{}, h)
 }
 
-// Release is [Mutex.Unlock] for this grant. After a loss it fails with [ErrLost]. A second call fails too, and releases
-// nothing. That includes the release at the end of [Mutex.WithLock], which then returns [ErrNotHeld].
+// Release releases this grant, as [Mutex.Unlock] does. After a loss it fails with [ErrLost]. A second call fails too,
+// and releases nothing. If you call Release inside [Mutex.WithLock], the release at the end of WithLock is such a
+// second call, and WithLock returns [ErrNotHeld].
 func (h *Hold) Release() error { return h.release(false) }
 
-// ReleaseUnused is [Mutex.UnlockUnused] for this grant. The period stays if the Mutex was acquired again.
+// ReleaseUnused releases this grant and removes its period of [WithHoldAtLeast], as [Mutex.UnlockUnused] does. The
+// period stays if the Mutex has been acquired again since this grant.
 func (h *Hold) ReleaseUnused() error { return h.release(true) }
 
 func (h *Hold) release(unused bool) error {
@@ -116,7 +119,8 @@ func (h *Hold) release(unused bool) error {
 }
 
 // Lost returns a channel that is closed when this grant is lost, or when its Mutex is closed during the grant. A
-// release does not close it. Keep a reference to the Hold while you wait, because of the garbage collector: see [Mutex].
+// release does not close the channel. Keep a reference to the Hold while you wait, or the garbage collector may close
+// its [Mutex].
 func (h *Hold) Lost() <-chan struct{} {
 	c := h.mutex.core
 	c.mu.Lock()
@@ -124,7 +128,7 @@ func (h *Hold) Lost() <-chan struct{} {
 	return h.held.ended()
 }
 
-// Held is [Mutex.Held] for this grant.
+// Held returns whether this grant is still held, as far as this process knows. See [Mutex.Held].
 func (h *Hold) Held() bool {
 	defer runtime.KeepAlive(h.mutex)
 	c := h.mutex.core
@@ -133,14 +137,15 @@ func (h *Hold) Held() bool {
 	return c.held == h.held && c.tell(bool(C.pl_lock_is_held(c.handle)))
 }
 
-// Verify is [Mutex.Verify] for this grant.
+// Verify asks the server whether this grant is still held. See [Mutex.Verify].
 func (h *Hold) Verify(ctx context.Context) error {
 	defer runtime.KeepAlive(h.mutex)
 	return h.mutex.core.verify(ctx, h.held)
 }
 
 // FencingToken returns the token of this grant. It fails with [ErrNotHeld] after a loss or a release, for a reader, and
-// without [WithFencing]. It fails with [ErrClosed] after Close. The token of a semaphore belongs to its lowest slot.
+// without [WithFencing]. It fails with [ErrClosed] after Close. A semaphore has separate tokens for each slot, and the
+// result is that of the lowest slot in [Hold.Slots].
 //
 // Every exclusive grant gets a higher token than all grants before it, also those of other processes and
 // languages. A resource can remember the highest token that it has seen, and refuse lower ones. Then a holder
@@ -156,11 +161,13 @@ func (h *Hold) FencingTokenOf(name string) (uint64, error) {
 	return h.mutex.core.token(h.held, &name)
 }
 
-// Slots returns the slots that a semaphore has granted, in their order. It returns nil for a lock or a lock set.
+// Slots returns the numbers of the permits that a semaphore has granted, in ascending order. It returns nil for a lock
+// or a lock set.
 func (h *Hold) Slots() []int { return cloneSlice(h.slots) }
 
-// token returns the token of own, or without own that of the calling goroutine. name is a name of a set, or nil. No
-// acquire can begin while mu is held, so the library cannot answer for a later grant.
+// token returns the fencing token of the grant own. If own is nil, it returns the token of the present grant, unless
+// the calling goroutine still has to unlock an expired one. name selects one lock of a lock set, or is nil. No acquire
+// can begin while token holds mu, so the library cannot return the token of a later grant.
 func (c *mutexCore) token(own *holding, name *string) (uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,8 +192,9 @@ func (c *mutexCore) token(own *holding, name *string) (uint64, error) {
 	return uint64(token), err
 }
 
-// endedHolding returns the holding that a call is about, unless that is the present one. own is the holding of a Hold,
-// or nil for a method of Mutex. The caller holds mu.
+// endedHolding checks whether a call refers to a grant that has ended. It returns the record of that grant, or nil if
+// the call refers to the present one. A method of Hold passes its grant as own. A method of Mutex passes nil, and the
+// calling goroutine then decides which grant is meant. The caller holds mu.
 func (c *mutexCore) endedHolding(own *holding) *holding {
 	switch own {
 	case nil:

@@ -12,11 +12,11 @@ import (
 type Mode int
 
 const (
-	// ModeNone is for a member that waits, or that does not say.
+	// ModeNone is the [Holder.Mode] of a client that waits, and the [Holder.Wants] of one that does not report a mode.
 	ModeNone Mode = C.PL_MODE_NONE
-	// ModeShared is shared with other readers.
+	// ModeShared is the mode of a reader, which holds the lock together with other readers.
 	ModeShared Mode = C.PL_MODE_SHARED
-	// ModeExclusive is exclusive.
+	// ModeExclusive is the mode of a writer, which holds the lock alone.
 	ModeExclusive Mode = C.PL_MODE_EXCLUSIVE
 )
 
@@ -24,42 +24,49 @@ const (
 type State int
 
 const (
-	// StateWaiting is for a member that waits for the lock.
+	// StateWaiting means that the client waits for the lock.
 	StateWaiting State = C.PL_STATE_WAITING
-	// StateHeld is for a member that holds the lock.
+	// StateHeld means that the client holds the lock.
 	StateHeld State = C.PL_STATE_HELD
-	// StateLeaving is for a member that has left, but still answers a ping that counted it.
+	// StateLeaving means that the client has given up the lock or its wait. It still answers a query that reached it
+	// before it left.
 	StateLeaving State = C.PL_STATE_LEAVING
 )
 
-// Holder is a holder or a waiter of a lock, with what it says of itself. Later versions may add fields.
+// Holder describes a member of a lock, which is a client that holds the lock or waits for it. The fields have what the
+// member reports about itself. Later versions may add fields.
 type Holder struct {
 	// ID is the holder id: 32 hex digits, or "legacy-N" for a member that sends no id.
 	ID string
-	// Mode is the mode in which it holds the lock. Wants is the mode that it wants or holds.
+	// Mode is the mode in which the member holds the lock. Wants is the mode that it has asked for, whether it holds
+	// the lock or still waits.
 	Mode, Wants Mode
-	// State is its state.
+	// State says whether the member waits, holds the lock, or is leaving.
 	State State
-	// Legacy is true for portalocker 3.2.0 or older, and Foreign for any version of portalocker.
+	// Foreign is true if the member uses the Python library portalocker. Legacy is true if it uses version 3.2.0 or
+	// older.
 	Legacy, Foreign bool
-	// Host is the name of its host, and Label its label. They are empty if it does not say.
+	// Host is the member's host name, and Label is its text from [WithLabel]. Each is empty if the member does not
+	// report it.
 	Host, Label string
-	// PID is its process id, or -1 if it does not say.
+	// PID is the member's process id, or -1 if the member does not report it.
 	PID int64
-	// Since is when this state began, by its own clock; zero if it does not say.
+	// Since is when the member entered its State, by its own clock; zero if the member does not report it.
 	Since time.Time
-	// ReapAfter is how long it may be silent before a waiter reaps it: its session timeout plus its grace. It is
-	// zero if the member announces no time.
+	// ReapAfter is how long the member may be silent before a waiter ends its connection: its session timeout plus its
+	// grace. It is zero if the member announces no such time.
 	ReapAfter time.Duration
-	// Away is true for a holder with [WithReconnect] that does not answer. Its reservation keeps the lock until it
-	// returns, or until the reservation expires. Holders and Permits also set it with PeriodOnly.
+	// Away is true for a holder with [WithReconnect] that does not answer. A reservation on the server keeps the lock
+	// for that holder until it reconnects, or until the reservation expires. [Client.Holders] and [Client.Permits] also
+	// set Away whenever PeriodOnly is true.
 	Away bool
-	// Slot is the slot of a holder in [Permits], and -1 everywhere else.
+	// Slot is the number of the semaphore's permit that a holder in [Permits] has. It is -1 everywhere else.
 	Slot int
-	// PeriodEnds is the end of the period of [WithHoldAtLeast] that it has begun, by the server's clock; zero if it
-	// has none.
+	// PeriodEnds is when the member's period of [WithHoldAtLeast] ends, by the server's clock; zero if the member has
+	// no period.
 	PeriodEnds time.Time
-	// PeriodOnly is true if only its period keeps the lock: it does not answer, and has no reservation to return by.
+	// PeriodOnly is true if the lock stays taken only because of the member's period of [WithHoldAtLeast]. The member
+	// does not answer, and has no reservation of [WithReconnect] with which it could come back.
 	PeriodOnly bool
 }
 

@@ -5,12 +5,12 @@ import "C"
 
 import "fmt"
 
-// The first release of the C library that has every function which this package calls. It is not the version of the
-// package: an older library that has them all works.
+// oldestMajor and oldestMinor name the first release of the C library that has every function which this package needs.
+// The package itself may be newer, and still works with that release.
 const oldestMajor, oldestMinor = 0, 6
 
-// checkLibrary refuses a shared library that lacks functions. The system looks for each function only at its first
-// call, so it would end the process later, with a lock held.
+// checkLibrary fails if the installed C library is too old to have all functions. The dynamic linker looks a function
+// up only at its first call, so a missing one would end the process later, perhaps while it holds a lock.
 func checkLibrary() error {
 	version := C.GoString(C.pl_version())
 	var major, minor int

@@ -10,17 +10,22 @@ import (
 	"time"
 )
 
-// holdLimit says when a holding that nobody releases opens the gate. A span of 0 means never.
+// holdLimit has the time of WithHoldAtMost as span, and the time of WithGrace. When both have passed after a grant, the
+// next goroutine may use the Mutex even without a release. A span of 0 means no limit.
+//
+// This file handles what follows from that. A holding is the record of one grant, and the gate lets one goroutine at a
+// time use the Mutex. A holding is overtaken if it has expired and another acquire has begun before its release. The
+// late release of an overtaken holding must not end the next one.
 type holdLimit struct{ span, grace time.Duration }
 
 const defaultGrace = 500 * time.Millisecond
 
-// goroutine is the runtime's number of a goroutine.
+// goroutine is the id that the Go runtime gives to a goroutine.
 type goroutine int64
 
 const unknownGoroutine, anyGoroutine goroutine = 0, -1
 
-// currentGoroutine is slow, because Go shows the number only in a stack trace.
+// currentGoroutine returns the id of the calling goroutine. It is slow, because Go shows the id only in a stack trace.
 func currentGoroutine() goroutine {
 	var trace [40]byte
 	var id goroutine
@@ -30,9 +35,10 @@ func currentGoroutine() goroutine {
 	return id
 }
 
-// caller returns the calling goroutine if a release can come after the end of its holding: with a limit, and at the end
-// of a function that has unlocked. Nothing else can tell such a release from that of the next holder. The caller
-// holds mu.
+// caller returns the id of the calling goroutine if the Mutex needs it, and otherwise unknownGoroutine, which costs
+// nothing. The id is needed if a release can come after its grant has ended: with WithHoldAtMost, and once a function
+// of WithLock has released its lock early. Only the id tells such a late release from a release by the next holder.
+// c.mu must be held.
 func (c *mutexCore) caller() goroutine {
 	if c.limit.span == 0 && !c.releasedEarly {
 		return unknownGoroutine
@@ -50,7 +56,9 @@ func (h *holding) stopTimer() {
 	}
 }
 
-// onLimit begins the grace as soon as the holder has been told of its loss.
+// onLimit runs when a holding reaches the time of WithHoldAtMost. It tells the holder of the loss, and only then starts
+// the grace, the time that the holder has to stop its work. If the library has not ended the hold yet, onLimit runs
+// again after 10 ms.
 func (c *mutexCore) onLimit(held *holding) {
 	c.client.threads.brief.enter()
 	defer c.client.threads.brief.leave()
@@ -68,7 +76,8 @@ func (c *mutexCore) onLimit(held *holding) {
 		}
 		held.end(err)
 	}
-	// The library's grace is not enough: it would let a reader in at once.
+	// Keep the next goroutine waiting until the grace is over. The library's own grace is not enough: an expired read
+	// lock does not keep out other readers, so the next goroutine could start to read at once.
 	held.timer = time.AfterFunc(c.limit.grace, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -79,7 +88,9 @@ func (c *mutexCore) onLimit(held *holding) {
 	})
 }
 
-// overtake sets the holding aside, because another goroutine has passed the gate. The caller holds mu.
+// overtake releases the expired holding in the library, because the next acquire begins before the program has released
+// it. Unless only a Hold can release the holding, overtake records that an Unlock for it is still to come. The caller
+// holds mu.
 func (c *mutexCore) overtake() {
 	C.pl_hold_release_nowait(c.handle, c.held.id, nil)
 	if !c.held.needsHandle {
@@ -88,8 +99,9 @@ func (c *mutexCore) overtake() {
 	c.setHeld(nil)
 }
 
-// overtakenCaller returns the caller's holding if that was overtaken, and else nil. Such a goroutine must not take the
-// next hold, or its token, for its own. The caller holds mu.
+// overtakenCaller returns the calling goroutine's expired holding, if the Mutex has been acquired again since and the
+// goroutine has not unlocked yet. Otherwise it returns nil. Such a goroutine must not mistake the next holder's lock or
+// fencing token for its own. The caller holds mu.
 func (c *mutexCore) overtakenCaller() *holding {
 	if len(c.late.holdings) == 0 {
 		return nil
@@ -100,7 +112,8 @@ func (c *mutexCore) overtakenCaller() *holding {
 	return nil
 }
 
-// admitRelease returns an error unless the call is to end the present holding. The caller holds mu.
+// admitRelease returns nil if the call may release the present holding. Otherwise it returns the error for the program,
+// for example because the call belongs to an earlier holding. The caller holds mu.
 func (c *mutexCore) admitRelease(call releaseCall) error {
 	own := call.own
 	switch {
@@ -124,7 +137,8 @@ func (c *mutexCore) admitRelease(call releaseCall) error {
 	return nil
 }
 
-// endError returns the error for a call about a holding that has ended.
+// endError returns the error for a call that refers to a grant that is over: the reason why the grant ended, such as a
+// loss, or ErrNotHeld after a normal release.
 func (c *mutexCore) endError(ended *holding) error {
 	if ended.err != nil {
 		return ended.err
@@ -132,10 +146,12 @@ func (c *mutexCore) endError(ended *holding) error {
 	return c.notHeldError()
 }
 
-// regainGate closes the gate again if the grace has opened it. If another goroutine has passed already, it drops the
-// present holding, and returns false. The caller holds mu.
+// regainGate makes sure that no other goroutine starts an acquire during a release. If the time limit and the grace
+// have opened the gate, it closes the gate again. If another goroutine has passed already, regainGate releases the
+// present holding without a wait, and returns false. The caller holds mu.
 //
-// writerPassed stays false even for a writer. Its hold is over, so a reader waits for the release and is not refused.
+// regainGate leaves writerPassed false even for a writer. The writer's hold has expired, so with WithFailWhenLocked a
+// reader should wait for this release, and not be refused.
 func (c *mutexCore) regainGate() bool {
 	if !c.held.openedGate {
 		return true
@@ -151,7 +167,9 @@ func (c *mutexCore) regainGate() bool {
 	}
 }
 
-// admitCaller judges a release that names no holding: an Unlock, or the end of a function that has itself unlocked.
+// admitCaller decides by the calling goroutine whether a release may end the present holding, and returns nil if so.
+// Two kinds of release need that, because they do not say which holding they mean: Mutex.Unlock, and the end of a
+// WithLock whose function has already released its lock. endsFunction is true for the second kind.
 func (c *mutexCore) admitCaller(endsFunction bool) error {
 	if len(c.late.holdings) == 0 && !endsFunction {
 		return nil
@@ -174,15 +192,18 @@ func (c *mutexCore) admitCaller(endsFunction bool) error {
 	}
 }
 
-// lateReleases are the releases that overtaken holdings still owe.
+// lateReleases tracks overtaken holdings: those that expired, and whose Mutex was acquired again before their Unlock.
+// The Unlock of each is still to come, and must not release the present holding.
 type lateReleases struct {
 	holdings []*holding
-	// Calls of Unlock by goroutines that have not locked. Each was for one of holdings, or for the present holding.
+	// unmatched counts the calls of Unlock from goroutines that own neither an overtaken holding nor the present one.
+	// Each such call was meant for one of these holdings, but the Mutex cannot tell for which.
 	unmatched int
 }
 
-// of returns the oldest holding for which this goroutine owes a release. If the goroutine has also locked the present
-// holding, one that it may have unlocked does not count. Otherwise one missing Unlock would spoil all later holdings.
+// of returns the oldest overtaken holding that the goroutine caller has still to unlock, or nil. If that goroutine also
+// owns the present holding, of skips the holdings that are marked mayBeUnlocked. Otherwise, after one forgotten Unlock,
+// every later Unlock of the goroutine would count for its previous holding, and release nothing.
 func (l *lateReleases) of(caller goroutine, present *holding) *holding {
 	for _, held := range l.holdings {
 		if held.belongsTo(caller) && !(held.mayBeUnlocked && present.belongsTo(caller)) {
@@ -201,9 +222,12 @@ func (l *lateReleases) remove(released *holding) {
 	}
 }
 
-// countUnmatched returns nil if this Unlock is the last one that is owed. The present holder has then finished too.
+// countUnmatched counts an Unlock from a goroutine that owns no holding. It returns nil once there was such a call for
+// every overtaken holding and for the present one, because the present holder has then finished too. Until then it
+// returns the error with which the oldest overtaken holding was lost.
 func (l *lateReleases) countUnmatched(present *holding) error {
-	// The end of WithLock releases a second time. If both counted, a holder that is still at work would look finished.
+	// Do not count the call if one of the holdings belongs to WithLock, which releases again when its function returns.
+	// Two releases could then count for one holding, and end the lock of a holder that is still at work.
 	scoped := present != nil && present.scoped
 	for _, held := range l.holdings {
 		scoped = scoped || held.scoped
@@ -217,7 +241,8 @@ func (l *lateReleases) countUnmatched(present *holding) error {
 	return l.holdings[0].err
 }
 
-// settle forgets the holdings if all have been released. Call it only while there is no present holding.
+// settle forgets the overtaken holdings once there was an unmatched Unlock for each of them. Call it only while there
+// is no present holding, because one of those calls could have been meant for that.
 func (l *lateReleases) settle() {
 	if l.unmatched >= len(l.holdings) {
 		*l = lateReleases{}

@@ -9,23 +9,25 @@ import (
 	"unsafe"
 )
 
-// maxNameBytes is the library's limit. A set checks it first, because it takes long to copy many huge names.
+// maxNameBytes is the library's limit for the length of a lock name. NewLockSet checks it before it copies a name to C,
+// because copying many huge names would take long.
 const maxNameBytes = 1024
 
-// SetEntry is a lock of a lock set. [ModeNone] means exclusive.
+// SetEntry names one lock of a lock set, and the mode in which to take it. The zero value [ModeNone] means exclusive.
 type SetEntry struct {
 	Name string
 	Mode Mode
 }
 
-// NewLockSet makes a Mutex that holds all these locks or none: 1 to 256 names. A repeated name counts once, in the
-// stronger mode. It sends nothing to the server. It fails with [ErrInvalid] or [ErrClosed].
+// NewLockSet makes a Mutex that holds all these locks or none: 1 to 256 names. A repeated name counts once, and is
+// exclusive if one of its entries is. NewLockSet sends nothing to the server. It fails with [ErrInvalid] or
+// [ErrClosed].
 //
-// Sets never deadlock with each other, and do not starve. The loss of one lock is the loss of the set. Each name has
-// its own mode, so RLock and RAcquire fail with [ErrInvalid]. The name of the Mutex is the first name in the order of
-// their bytes.
+// Lock sets never deadlock with each other, and do not starve. If one lock is lost, the whole set is lost. Each name
+// has its own mode, so RLock and RAcquire fail with [ErrInvalid]. [Mutex.Name] returns the name that sorts first by
+// bytes.
 func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex, error) {
-	// One more, so that an empty set has an address too.
+	// The slices have one spare element, so that &names[0] and &modes[0] below do not panic for an empty set.
 	names, modes := make([]*C.char, len(entries)+1), make([]C.pl_mode, len(entries)+1)
 	for i, entry := range entries {
 		if len(entry.Name) > maxNameBytes {
@@ -61,7 +63,8 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 
 // FencingTokenOf is [Mutex.FencingToken] for one name of a lock set.
 //
-// Deprecated: Use [Hold.FencingTokenOf]. Here a goroutine that asks late can get the token of the next holder.
+// Deprecated: Use [Hold.FencingTokenOf]. With this method, a goroutine that asks after its grant has ended can get the
+// token of the next holder.
 func (m *Mutex) FencingTokenOf(name string) (uint64, error) {
 	defer runtime.KeepAlive(m)
 	return m.core.token(nil, &name)

@@ -17,7 +17,7 @@ import (
 // LogLevel is the level of a [LogLine]. A higher level is less urgent.
 type LogLevel int
 
-// The levels. As long as nothing goes wrong, there are no lines at LogWarn or LogError.
+// These are the levels of the log. As long as nothing goes wrong, there are no lines at LogWarn or LogError.
 const (
 	LogOff   LogLevel = C.PL_LOG_OFF
 	LogError LogLevel = C.PL_LOG_ERROR
@@ -59,11 +59,11 @@ func (l LogLine) String() string { return l.whole }
 // SetLogHandler sends the log of all clients to handler, up to this level. A nil handler turns the log off. With Go
 // 1.21 or newer, SetLogger does the same for log/slog.
 //
-// The handler runs in a goroutine of its own, and a slow one delays no lock. Beyond 4096 waiting lines, lines are
-// dropped and counted.
+// The handler runs in a goroutine of its own, so a slow handler delays no lock. If 4096 lines wait for the handler,
+// further lines are dropped, and a warning says how many.
 //
-// Without a call, warnings go to standard error, once for each kind. The variable PORTALOCK_LOG changes that: off,
-// error, warn, info or debug writes all lines up to this level.
+// If the program never calls SetLogHandler, warnings go to standard error, once for each kind. The environment variable
+// PORTALOCK_LOG changes that: with the value off, error, warn, info or debug, all lines up to that level are written.
 func SetLogHandler(level LogLevel, handler func(LogLine)) {
 	if handler == nil || level < LogOff {
 		level = LogOff
@@ -73,12 +73,14 @@ func SetLogHandler(level LogLevel, handler func(LogLine)) {
 	logging.set(&logSink{level, handler})
 }
 
+// logSink is where the log goes: a handler, and the least urgent level that the handler wants.
 type logSink struct {
 	level  LogLevel
 	handle func(LogLine)
 }
 
-// standardErrorSink returns the sink of a program that has set none, for this value of PORTALOCK_LOG.
+// standardErrorSink returns a sink that writes to standard error, for a program that has set no log handler. setting is
+// the value of PORTALOCK_LOG. If that names no level, the sink writes each kind of warning or error once.
 func standardErrorSink(setting string) *logSink {
 	write := func(line LogLine) { fmt.Fprintf(os.Stderr, "portalock: %v: %v\n", line.Level, line) }
 	for level, name := range levelNames {
@@ -94,25 +96,27 @@ func standardErrorSink(setting string) *logSink {
 	}}
 }
 
-// logReader passes the library's queue for the log on to the sink. Its goroutine lives as long as there are clients.
+// logReader reads lines from the C library's log queue, and passes them to the handler in sink. Its goroutine runs as
+// long as there are open clients.
 type logReader struct {
 	mu      sync.Mutex
 	sink    *logSink
 	clients int
-	// A duplicate of the queue's descriptor; nil without a goroutine.
+	// A duplicate of the descriptor that is readable while the log queue has lines; nil while no goroutine waits for
+	// it.
 	ready *os.File
-	// Closed when the goroutine has ended.
+	// ended is closed when the goroutine that reads the log has returned.
 	ended chan struct{}
 
-	// Held during a call of the sink, which gets one line at a time.
+	// passing is held during each call of the handler, so that the handler gets one line at a time.
 	passing sync.Mutex
-	// The number of this package's own warnings that wait for the sink.
+	// The number of warnings from this Go package, and not from the C library, that wait for the handler.
 	ownWarnings atomic.Int32
 }
 
 var logging logReader
 
-// How long the Close of the last client waits for lines that the sink has not got yet.
+// logPatience is how long Close of the last client waits for the remaining log lines to reach the handler.
 const logPatience = 250 * time.Millisecond
 
 func (r *logReader) set(sink *logSink) {
@@ -124,7 +128,7 @@ func (r *logReader) set(sink *logSink) {
 	}
 }
 
-// join counts a new client.
+// join counts a new client, and makes sure that the log is being read.
 func (r *logReader) join() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -135,8 +139,8 @@ func (r *logReader) join() {
 	r.listen()
 }
 
-// listen tells the library the level, and starts the goroutine. Locks work without a log, so a lack of descriptors
-// is no error here: the next client tries again. The caller holds mu.
+// listen sets the library's log level, and starts the goroutine that reads the log unless it runs already. Locks work
+// without a log, so listen ignores a lack of file descriptors, and the next NewClient tries again. The caller holds mu.
 func (r *logReader) listen() {
 	var fd C.int
 	if C.pl_log_event_fd(C.pl_log_level(r.sink.level), &fd, nil) != C.PL_OK || r.ready != nil {
@@ -150,7 +154,8 @@ func (r *logReader) listen() {
 	r.ready, r.ended = ready, ended
 	go func() {
 		defer close(ended)
-		// The goroutine of earlier clients may still be in the handler.
+		// The goroutine that read the log for earlier clients may still be in the handler. Wait for it, so that the
+		// lines stay in order.
 		if before != nil {
 			<-before
 		}
@@ -160,7 +165,8 @@ func (r *logReader) listen() {
 	}()
 }
 
-// leave counts a client that is closed. After the last one the program may end at once, so leave waits for its lines.
+// leave counts a client as closed. After the last client the program may exit at once, so leave then stops the reading
+// goroutine, and waits for it to pass on the remaining lines.
 func (r *logReader) leave() {
 	r.mu.Lock()
 	r.clients--
@@ -171,7 +177,7 @@ func (r *logReader) leave() {
 	}
 	r.ready = nil
 	r.mu.Unlock()
-	// The Close of a file waits for its reader, which may be in a slow handler.
+	// Close the file in the background: File.Close waits for the reading goroutine, which may be in a slow handler.
 	go ready.Close()
 	select {
 	case <-ended:
@@ -179,7 +185,7 @@ func (r *logReader) leave() {
 	}
 }
 
-// handleNext passes the next line on, and returns whether there was one.
+// handleNext passes the next log line to the handler, and returns whether there was a line.
 func (r *logReader) handleNext() bool {
 	var raw *C.pl_event
 	if C.pl_log_next_event(0, &raw, nil) != C.PL_OK || raw == nil {
@@ -202,7 +208,8 @@ func (r *logReader) pass(line LogLine) {
 	}
 }
 
-// warn logs a warning of this package about a lock. It does not wait for the sink, and drops the line if many wait.
+// warn logs a warning of this Go package about the lock with this name. It does not wait for the handler, and drops the
+// warning if too many already wait for the handler.
 func (r *logReader) warn(message, name string) {
 	const mostWaiting, ownKind = 64, math.MaxUint64
 	if r.ownWarnings.Add(1) > mostWaiting {

@@ -10,11 +10,12 @@ import (
 	"time"
 )
 
-// Mutex is a lock on a server. All goroutines can use the same Mutex. As with sync.Mutex, one goroutine may
-// unlock what another has locked, but see [WithHoldAtMost]. It is not reentrant.
+// Mutex is a lock on a server. All goroutines can use the same Mutex. As with sync.Mutex, one goroutine may unlock what
+// another has locked, although [WithHoldAtMost] restricts that. A Mutex is not reentrant.
 //
-// Unlock, Lost, Held, Verify and FencingToken name no grant, so a late call can reach the grant of the next
-// goroutine. With fencing or a time limit, use the [Hold] of [Mutex.Acquire] or [HoldOf].
+// Unlock, Lost, Held, Verify and FencingToken do not say which grant of the lock they mean. So a call that comes after
+// its own grant has ended can act on the grant of the next goroutine. With fencing or a time limit, use the [Hold] of
+// [Mutex.Acquire] or [HoldOf].
 //
 // Only one goroutine at a time holds a Mutex, even for reading. The others wait in this process. Goroutines
 // that want to read together need a Mutex each, with the same name.
@@ -33,8 +34,8 @@ func (m *Mutex) Name() string { return m.core.name }
 // Lock acquires the lock exclusively. Waiters get the lock in the order in which they came. Without
 // [WithTimeout], Lock waits, and tries to reach the server, until ctx ends.
 //
-// When ctx ends, Lock returns at once, and the library leaves the lock in the background. errors.Is then
-// finds ctx.Err(), and also the trouble with the server if there was any.
+// When ctx ends, Lock returns at once, and the library leaves the queue of waiters in the background. errors.Is then
+// finds ctx.Err() in the error, and also the reason why the server could not be used, if there was one.
 //
 // The other errors are [ErrTimeout], [ErrLocked] with [WithFailWhenLocked], [ErrClosed], [ErrAuth],
 // [ErrDenied], [ErrNotRedis], [ErrUnsupported] and [ErrFence]. With [WithTimeout] there is also the reason
@@ -77,17 +78,18 @@ func (m *Mutex) try(ctx context.Context, mode C.pl_mode) (bool, error) {
 // Unlock releases the lock. It fails with [ErrNotHeld], with [ErrClosed], and with [ErrLost] if the lock was
 // lost while it was held. The Mutex can be locked again also after ErrLost.
 //
-// Normally Unlock only writes the release to the connection and does not block. It waits for the confirmation
-// of the server if the last one is older than half of the unavailable timeout, or of the session timeout. It
-// waits for the longest of these two timeouts and 1 s. Without a confirmation by then, the lock counts as lost.
+// Normally Unlock only writes the release to the connection and does not block. It waits for the server to confirm the
+// release if the server has not confirmed the lock recently: within half of the unavailable timeout, and within half of
+// the session timeout. The wait lasts at most the longer of these two timeouts, or 1 s if that is more. Without a
+// confirmation by then, the lock counts as lost.
 func (m *Mutex) Unlock() error {
 	defer runtime.KeepAlive(m)
 	return m.core.unlock(releaseCall{})
 }
 
-// UnlockUnused releases a lock whose job has not started, and gives its period of [WithHoldAtLeast] back, so that
-// another client can run the job. It does that also after a loss, and only then waits, up to 2 s. The period of a
-// reader stays: it may be another reader's too. The errors are those of [Mutex.Unlock].
+// UnlockUnused releases a lock whose job has not started, and removes its period of [WithHoldAtLeast], so that another
+// client can run the job. It removes the period even after a loss, and only then waits for the removal, up to 2 s. The
+// period of a read lock stays, because other readers may share it. The errors are those of [Mutex.Unlock].
 func (m *Mutex) UnlockUnused() error {
 	defer runtime.KeepAlive(m)
 	return m.core.unlock(releaseCall{unused: true})
@@ -109,12 +111,12 @@ func (m *Mutex) Lost() <-chan struct{} {
 	return m.core.held.ended()
 }
 
-// Held returns whether the lock is held, as far as this process knows, without a system call. It is false as
-// soon as the server has not confirmed the lock for the session timeout. If this process stalled for that
-// long and no other client has asked for the lock, the hold goes on after one round trip.
+// Held returns whether the lock is held, as far as this process knows, without a system call. It is false as soon as
+// the server has not confirmed the lock for the session timeout. If this process stalled for that long and no other
+// client has asked for the lock, Held becomes true again after one round trip to the server.
 //
-// A lock without a session timeout, or one whose connection has just ended, may be lost while this is true.
-// [Mutex.Verify] does not have this gap.
+// A lock without a session timeout, or one whose connection has just ended, may already be lost while Held returns
+// true. [Mutex.Verify] asks the server, and so detects such a loss.
 func (m *Mutex) Held() bool {
 	defer runtime.KeepAlive(m)
 	m.core.mu.Lock()
@@ -127,8 +129,9 @@ func (m *Mutex) Held() bool {
 
 // FencingToken is [Hold.FencingToken] for the grant that is held at present.
 //
-// Deprecated: Use [Hold.FencingToken], with the Hold of [Mutex.Acquire] or [HoldOf]. Here a goroutine that asks late,
-// such as the child of a hung job, can get the token of the next holder. Its write then passes the fence.
+// Deprecated: Use [Hold.FencingToken], with the Hold of [Mutex.Acquire] or [HoldOf]. With this method, a goroutine that
+// asks after its grant has ended, such as one that a hung job has started, can get the token of the next holder. The
+// protected resource would then accept its late write.
 func (m *Mutex) FencingToken() (uint64, error) {
 	defer runtime.KeepAlive(m)
 	return m.core.token(nil, nil)
@@ -147,8 +150,8 @@ func (m *Mutex) VerifiedAge() (time.Duration, bool) {
 	return duration(C.pl_lock_verified_age(m.core.handle))
 }
 
-// CertainFor returns how long the hold is still certain if the server falls silent now, rounded down to
-// milliseconds. The grace comes after this time. A connection that is reset, or a server that restarts, ends
+// CertainFor returns how long the lock would still count as held if the server fell silent now, rounded down to
+// milliseconds. The time of [WithGrace] follows after that. A connection that is reset, or a server that restarts, ends
 // the hold earlier. The second result is false if the lock is not held. CertainFor makes no system call.
 func (m *Mutex) CertainFor() (time.Duration, bool) {
 	defer runtime.KeepAlive(m)
@@ -161,8 +164,8 @@ func (m *Mutex) CertainFor() (time.Duration, bool) {
 	return left, m.core.tell(held)
 }
 
-// Verify asks the server whether the lock is still held. It sends a message that has to come back. nil means
-// that the lock was still held after the call began.
+// Verify asks the server whether the lock is still held: it sends a message, and waits for the server to send it back.
+// A nil result means that the lock was still held after the call began.
 //
 // It fails with [ErrLost], [ErrNotHeld] and [ErrClosed]. If the message does not come back, it fails with
 // [ErrTimeout] after 5 s, or with the error of ctx when ctx ends. The lock may then be lost, but the library
@@ -181,8 +184,9 @@ func (m *Mutex) Holders(ctx context.Context) ([]Holder, error) {
 // Close releases the lock, ends all waits with [ErrClosed], and frees the Mutex. Further calls do nothing.
 // The error is always nil.
 //
-// If a function of [Mutex.WithLock] or [Mutex.Campaign] runs, Close ends its context, and the lock stays held until
-// the function returns. Close waits up to 500 ms for that, and for a release with [WithHoldAtLeast] that has begun.
+// If a function of [Mutex.WithLock] or [Mutex.Campaign] runs, Close ends its context, and the lock stays held until the
+// function returns. Close waits up to 500 ms for the function. With [WithHoldAtLeast], Close waits in the same way for
+// a release that is under way.
 func (m *Mutex) Close() error {
 	runtime.SetFinalizer(m, nil)
 	if first, _ := m.core.close(); first {

@@ -11,15 +11,18 @@ import (
 
 // LockInUse is a lock that has a holder or a waiter. Later versions may add fields.
 type LockInUse struct {
-	// Name is its name, without the prefix of the client.
+	// Name is the name of the lock, without the prefix of [WithPrefix].
 	Name string
-	// Holder has held it longest; nil if no holder has answered.
+	// Holder is the holder that has held the lock longest; nil if no holder has answered.
 	Holder *Holder
-	// These count who holds it, who waits, and the members that do not answer, which may hold it.
+	// Holders and Waiters count the clients that hold the lock and that wait for it. Silent counts the clients that do
+	// not answer, which may hold the lock too.
 	Holders, Waiters, Silent int
-	// Permits is the number of permits if this is a semaphore, and else 0. Holders then counts those in use.
+	// Permits is the number of permits if this is a semaphore, and else 0. For a semaphore, Holders counts the permits
+	// in use.
 	Permits int
-	// PartOf is the name of the semaphore if this is one of its inner locks, and else empty.
+	// PartOf is empty unless this is one of the locks from which a semaphore is built. Then it is the name of that
+	// semaphore.
 	PartOf string
 }
 
@@ -27,8 +30,9 @@ type LockInUse struct {
 type Listing struct {
 	// Locks are in the order of their names.
 	Locks []LockInUse
-	// Truncated is true if a database has too many keys to search, about 100,000. Locks that only a period or a
-	// reservation keeps can then be missing. A pattern without wildcards needs no search.
+	// Truncated is true if a database has too many keys to search, about 100,000. The list can then lack locks that
+	// have no connected holder, and stay taken only through [WithHoldAtLeast] or [WithReconnect]. A pattern without
+	// wildcards needs no search.
 	Truncated bool
 }
 
@@ -81,13 +85,14 @@ func (l Listing) clone() Listing {
 	return l
 }
 
-// Evict ends the holds of a lock, and returns their number. Each holder is told of a loss, has its grace before the
-// next grant, and keeps its other locks. Members that do not answer are reaped.
+// Evict takes a lock away from its holders, and returns their number. Each holder is told of a loss, has the time of
+// [WithGrace] to stop before the next grant, and keeps its other locks. Evict ends the connections of holders and
+// waiters that do not answer.
 //
-// It fails with [ErrDenied] if the user may not end connections, with [ErrUnsupported] if the holder is portalocker,
-// and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about 5 s for that. For a
-// semaphore it fails with [ErrInvalid], and names the slots that can be evicted. An eviction that has begun goes on
-// after ctx is cancelled.
+// It fails with [ErrDenied] if the user may not end connections, with [ErrUnsupported] if the holder uses Python's
+// portalocker, and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about 5 s to
+// confirm. For a semaphore it fails with [ErrInvalid], and the message names the locks of the single permits, which can
+// be evicted. An eviction that has begun goes on after ctx is cancelled.
 func (c *Client) Evict(ctx context.Context, name string) (int, error) {
 	defer runtime.KeepAlive(c)
 	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) (int, error) {

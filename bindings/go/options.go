@@ -22,18 +22,18 @@ type MutexOption struct {
 
 type mutexSettings struct {
 	raw *C.pl_lock_options
-	// The limit of an acquire; 0 for none.
+	// The time of WithTimeout, which limits each acquire; 0 for no limit.
 	timeout   time.Duration
 	hasPeriod bool
 	limit     holdLimit
 
 	failsWhenLocked bool
-	// Why this package refuses an option that the library would accept.
+	// An option sets refusal to an error if this package refuses a value that the C library would accept.
 	refusal error
 }
 
-// WithConnectTimeout sets the limit for one attempt to connect with the login, and for each answer of the
-// server: 1 ms to a year. The default is 5 s.
+// WithConnectTimeout sets the time limit for one attempt to connect and log in, and for each answer of the server: 1 ms
+// to a year. The default is 5 s.
 func WithConnectTimeout(d time.Duration) ClientOption {
 	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_connect_timeout(raw, milliseconds(d), e)
@@ -63,28 +63,28 @@ func WithPrefix(prefix string) ClientOption {
 	})
 }
 
-// WithPasswordFile sets a file whose first line is the password. The URL then has none. The client reads the
-// file again each second, and uses a new password as soon as the server accepts it.
+// WithPasswordFile sets a file whose first line is the password. The URL must then contain no password. The client
+// reads the file again each second, and uses a new password as soon as the server accepts it.
 func WithPasswordFile(file string) ClientOption {
 	return textOption(file, func(raw *C.pl_client_options, text *C.char, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_password_file(raw, text, e)
 	})
 }
 
-// WithSharedConnection puts all mutexes of the client on one connection. In a cluster there is one connection
-// to each master. Many mutexes then need few connections. But if the connection is lost, all its locks are
-// lost. Mutexes of the client with the same name wait for each other in the order of their acquires; readers
-// hold the lock together. Mutexes with other times, such as another session timeout, share another connection.
+// WithSharedConnection puts all mutexes of the client on one connection. In a cluster there is one connection to each
+// master. Many mutexes then need few connections. But if the connection is lost, all its locks are lost. Mutexes of the
+// client with the same name wait for each other in the order of their acquires; readers hold the lock together. Mutexes
+// whose time settings differ, such as the session timeout, use separate connections.
 func WithSharedConnection() ClientOption {
 	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_shared_connection(raw, C.bool(true), e)
 	}}
 }
 
-// WithKeepalive sets how long the other end of a TCP connection may be silent before the operating system
-// ends the connection: 4 s to 12 h, or 0 for the default of the system, which may be never. Without this
-// option it is twice the sum of the lock's session timeout and grace. A time below that sum can end a hold
-// without its grace.
+// WithKeepalive sets how long the other end of a TCP connection may be silent before the operating system ends the
+// connection: 4 s to 12 h, or 0 for the default of the system, which may be never. Without this option the time is
+// twice the sum of the lock's session timeout and grace. With a time below that sum, a holder can lose its lock without
+// getting the time of [WithGrace] to stop its work.
 func WithKeepalive(d time.Duration) ClientOption {
 	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_keepalive(raw, milliseconds(d), e)
@@ -155,18 +155,18 @@ func WithTimeout(d time.Duration) MutexOption {
 	}}
 }
 
-// WithCheckInterval sets the longest time between two looks of a waiter for a crashed holder: 1 ms to a
-// year. The default is 250 ms. When a writer of portalocker comes first, a waiter backs off for one to three
-// times this time at most.
+// WithCheckInterval sets the longest time between two checks by a waiter whether the holder has crashed: 1 ms to a
+// year. The default is 250 ms. When a writer that uses Python's portalocker comes first, a waiter leaves the lock's
+// channel so that this writer can get the lock. The waiter comes back after one to three of these intervals at most.
 func WithCheckInterval(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_check_interval(s.raw, milliseconds(d), e)
 	}}
 }
 
-// WithSessionTimeout sets how long a holder believes in its lock without a confirmation of the server: 100 ms
-// to a year, 4 s by default. The lock survives a stall of holder, network or server of less than three quarters
-// of this time.
+// WithSessionTimeout sets how long a lock still counts as held without a confirmation from the server: 100 ms to a
+// year, 4 s by default. The lock survives a stall of the holder, the network or the server that lasts less than three
+// quarters of this time.
 func WithSessionTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_session_timeout(s.raw, milliseconds(d), e)
@@ -182,12 +182,12 @@ func WithGrace(d time.Duration) MutexOption {
 	}}
 }
 
-// WithUnavailableTimeout sets how often a waiter asks the holder for a sign of life, and the least silence
-// after which it ends the connection of a member: 1 ms to a year, 1 s by default. A member that announces a
-// longer time gets that.
+// WithUnavailableTimeout sets how often a waiter asks the holder for a sign of life: 1 ms to a year, 1 s by default. A
+// holder or waiter also has to be silent for at least this time before a waiter ends its connection. One whose own
+// session timeout and grace add up to more may be silent for that longer time.
 //
-// A lock that sets this, but neither [WithSessionTimeout] nor [WithGrace], has no session timeout, and may
-// learn of a loss after the next grant.
+// A lock that sets this option, but neither [WithSessionTimeout] nor [WithGrace], has no session timeout. Its holder
+// may learn of a loss only after another client has got the lock.
 func WithUnavailableTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_unavailable_timeout(s.raw, milliseconds(d), e)
@@ -198,17 +198,18 @@ func WithUnavailableTimeout(d time.Duration) MutexOption {
 // 0 for no limit; 10 s by default. A lock with a session timeout is checked at least four times in that
 // timeout.
 //
-// A lock that sets this, but neither [WithSessionTimeout] nor [WithGrace], has no session timeout. It is lost
-// if a check does not come back within the interval, or within the unavailable timeout if that is shorter. That
-// may be after the next grant.
+// A lock that sets this option, but neither [WithSessionTimeout] nor [WithGrace], has no session timeout. It is lost if
+// the server does not answer a check within the interval, or within the unavailable timeout if that is shorter. By then
+// another client may have got the lock.
 func WithHealthCheckInterval(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_health_check_interval(s.raw, milliseconds(d), e)
 	}}
 }
 
-// WithHoldAtLeast keeps a lock taken for this time after its grant, even if the program unlocks or closes it
-// earlier: 0 to a year. Unlock does not wait. The server keeps this time, also after a loss or the end of the process.
+// WithHoldAtLeast keeps a lock taken for this time after its grant, even if the program unlocks or closes it earlier: 0
+// to a year. This time is called the period. Unlock does not wait for its end. The server stores the period, so it
+// keeps others out even after a loss or the end of the process.
 func WithHoldAtLeast(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.hasPeriod = d > 0
@@ -217,19 +218,20 @@ func WithHoldAtLeast(d time.Duration) MutexOption {
 }
 
 // WithHoldAtMost ends each hold this long after its grant: up to a year, or 0 for no limit, which is the default. The
-// holder is told of a loss, and keeps others out for its grace. A longer period of [WithHoldAtLeast] goes on. The
-// library cannot stop a goroutine that is still at work.
+// holder is then told of a loss, and others stay out for the time of [WithGrace]. A longer period of [WithHoldAtLeast]
+// still keeps them out until it ends. The library cannot stop a goroutine that is still at work.
 //
-// After the grace, the next goroutine gets the same Mutex even without a release. So use [Mutex.Acquire], or
-// [Mutex.WithLock] and [HoldOf]: a [Hold] never reaches the next grant.
+// After the grace, the next goroutine can lock the same Mutex even if the expired hold was never released. So use
+// [Mutex.Acquire], or [Mutex.WithLock] and [HoldOf]: the methods of a [Hold] never act on the next grant.
 //
-// With Lock and Unlock, the Mutex has to guess from the calling goroutine. The goroutine that had locked still has to
-// call Unlock, which returns [ErrLost] and leaves the next hold alone. Until then, Held, Lost, Verify and FencingToken
-// answer that goroutine for its own hold, but any other goroutine for the next one.
+// With Lock and Unlock, the Mutex has to guess from the calling goroutine which hold a call means. The goroutine that
+// locked the expired hold still has to call Unlock, which returns [ErrLost] and leaves the next hold alone. Until then,
+// Held, Lost, Verify and FencingToken report on the expired hold to that goroutine, and on the next hold to any other.
 //
-// While a late Unlock is missing, a call by a goroutine that has not locked could be that one. It returns ErrLost, and
-// the present hold may last until its limit. If one goroutine has locked both holds, that happens to one of its calls.
-// Afterwards its Unlock ends its newest hold, even if it is the very late one.
+// While the Unlock of an expired hold is missing, an Unlock from a goroutine that has locked neither hold could be
+// meant for the expired one. Such an Unlock returns ErrLost, so the present hold may last until its limit. If the same
+// goroutine has locked both holds, one of its Unlock calls fails in this way. After that, its Unlock ends its newest
+// hold, even if the call was meant for the expired one.
 func WithHoldAtMost(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.limit.span = d
@@ -237,26 +239,28 @@ func WithHoldAtMost(d time.Duration) MutexOption {
 	}}
 }
 
-// WithoutLinger lets a lock that is unlocked within its period of [WithHoldAtLeast] leave at once, if the server keeps
-// the period. By default it stays subscribed, which keeps out portalocker and portalock 0.1: they know no periods.
+// WithoutLinger lets a lock that is unlocked within its period of [WithHoldAtLeast] unsubscribe at once, if the server
+// has stored the period. By default the lock stays subscribed until the period ends. Only that subscription keeps out
+// Python's portalocker and portalock 0.1, which do not know periods.
 func WithoutLinger() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_linger(s.raw, false, e)
 	}}
 }
 
-// WithResizable lets a [Semaphore] accept holders with another number of permits. Each client takes only slots below
-// its own number, so the holders never exceed the greatest one in use.
+// WithResizable lets a [Semaphore] work together with holders that have set another number of permits. Each client
+// takes only slots below its own number of permits, so there are never more holders than the greatest number in use.
 func WithResizable() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_resizable(s.raw, true, e)
 	}}
 }
 
-// WithTake makes each acquire of a [Semaphore] take so many permits, all or none: 1 to its permits, 1 by default.
-// [Permit.Slots] and [Semaphore.WithPermits] tell their slots.
+// WithTake sets how many permits each acquire of a [Semaphore] takes, all or none: from 1, which is the default, to the
+// semaphore's number of permits. [Permit.Slots] and [Semaphore.WithPermits] give the slots of these permits.
 func WithTake(permits int) MutexOption {
-	// The library refuses both limits. A conversion could wrap around to a number that it accepts.
+	// Clamp the number to 0 or MaxInt32, both of which the library refuses. Otherwise the conversion to uint32 could
+	// wrap an invalid number around to a valid one.
 	if permits < 0 {
 		permits = 0
 	} else if permits > math.MaxInt32 {
@@ -282,17 +286,18 @@ func WithFencingClock() MutexOption {
 	}}
 }
 
-// WithFencingExpiry sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or
-// 0 for ever. The default is 0. All members of the lock need [WithFencingClock].
+// WithFencingExpiry sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or 0 for
+// ever. The default is 0. All clients that use the lock then need [WithFencingClock].
 func WithFencingExpiry(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_fencing_expiry(s.raw, milliseconds(d), e)
 	}}
 }
 
-// WithReconnect lets a hold outlive its connection. The holder has a reservation on the server, and keeps the lock
-// if it reaches a master within the session timeout: after a reset, a restart or a failover. In return, the next
-// holder has to wait for the reservation after a crash, and after the start of a server.
+// WithReconnect lets a hold outlive its connection, as after a reset, a restart or a failover. The holder stores a
+// reservation on the server, and keeps the lock if it reaches a master within the session timeout. The price is a wait
+// for the next holder: after a holder has crashed, and after a server has started, it has to wait until a reservation
+// would have expired.
 func WithReconnect() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_reconnect(s.raw, true, e)
@@ -303,9 +308,10 @@ func WithReconnect() MutexOption {
 // After trouble with the server they still try again, until the time of [WithTimeout] is up or the context
 // ends.
 //
-// While another goroutine uses the same Mutex, they fail at once if one of the two writes: with ErrLocked, or with
-// that trouble. Readers wait for each other, because only one goroutine at a time holds a [Mutex]. A reader
-// fails too during trouble, and if its context shows that it is nested in [Mutex.WithRLock] of the same Mutex.
+// While another goroutine uses the same Mutex, Lock and RLock fail at once if either goroutine is a writer. The error
+// is ErrLocked, or the reason why the server cannot be used. Readers wait for each other, because only one goroutine at
+// a time holds a [Mutex]. But such a reader also fails at once while the server cannot be used, or if its context comes
+// from [Mutex.WithRLock] of the same Mutex.
 func WithFailWhenLocked() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.failsWhenLocked = true
@@ -325,16 +331,16 @@ func WithLabel(label string) MutexOption {
 	}}
 }
 
-// WithoutDisclosure hides the host name, the process id, the label and the time from people who ask who holds
-// the lock.
+// WithoutDisclosure hides the host name, the process id, the label and the time in [Holder.Since] from people who ask
+// who holds the lock.
 func WithoutDisclosure() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_disclose(s.raw, false, e)
 	}}
 }
 
-// milliseconds rounds up, so that a short time does not become 0. For a negative time it returns a value that
-// the library refuses, and not -1, which means forever.
+// milliseconds converts a time for the library. It rounds up, so that a short time does not become 0. For a negative
+// time it returns a value that the library refuses, and not -1, which means forever.
 func milliseconds(d time.Duration) C.int64_t {
 	if d < 0 {
 		return -1000
@@ -342,7 +348,8 @@ func milliseconds(d time.Duration) C.int64_t {
 	return C.int64_t((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-// duration converts a time of the library, which is negative if there is none.
+// duration converts milliseconds from the library. It returns false for a negative value, by which the library says
+// that there is no such time.
 func duration(ms C.int64_t) (time.Duration, bool) {
 	if ms < 0 {
 		return 0, false

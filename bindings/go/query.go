@@ -13,16 +13,19 @@ import (
 const (
 	// How long most calls wait for the server if their context has no deadline.
 	defaultPatience = 5 * time.Second
-	// A call may take this much longer than its context, so that the context ends first.
+	// The timeout of a library call is this much longer than the time left in its context, so that the context ends
+	// first, and the caller gets the context's error.
 	slack = 100 * time.Millisecond
-	// A call is cancelled this long after its context has ended. Until then it usually ends by itself, or shows that the
-	// server is silent. Cancelled at once, each caller at a stalled server would open another connection.
+	// A library call is cancelled this long after its context has ended. In this time the call usually ends by itself,
+	// or finds out that the server is silent. If calls were cancelled at once, each new caller would open another
+	// connection to a stalled server.
 	overtime = time.Second
-	// The library refuses a longer timeout.
+	// The longest timeout that the C library accepts.
 	longestWait = 365 * 24 * time.Hour
 )
 
-// patienceOf returns how long the library may wait for a caller with this context.
+// patienceOf returns the timeout for a library call under ctx: a little more than the time until the deadline, or
+// withoutDeadline if ctx has none.
 func patienceOf(ctx context.Context, withoutDeadline time.Duration) time.Duration {
 	deadline, some := ctx.Deadline()
 	if !some {
@@ -41,16 +44,19 @@ func timeLeft(end time.Time) time.Duration {
 	return 0
 }
 
-// query is a call of a client that blocks a thread until the server has answered.
+// query is a call of the C library, such as the one behind Ping or Holders, that blocks a thread until the server has
+// answered.
 type query[T any] struct {
 	topic topic
 	pool  *queryPool
-	// How long it waits if the context has no deadline, from its turn on.
+	// The timeout of the call if the context has no deadline. The wait for a free thread does not count towards it.
 	patience time.Duration
-	// True if it waits for members. It then ends early, so that the error for silent ones comes before the context ends.
+	// True if the call waits for answers from the holders and waiters of a lock. Its timeout then ends before the
+	// context does, so that the caller gets ErrUnclear for silent ones, and not only the error of the context.
 	probes bool
 	call   func(handle *C.pl_client, name *C.char, timeout C.int64_t) (T, error)
-	// Copies an answer for another caller. A query without it is not shared.
+	// clone copies an answer, so that several callers can share the answer of one call. If clone is nil, answers are
+	// not shared.
 	clone func(T) T
 }
 
@@ -126,8 +132,8 @@ func (q query[T]) callLibrary(ctx context.Context, k *clientCore, timeout time.D
 	return q.call(cancellable, name, milliseconds(timeout))
 }
 
-// cancelWith cancels the queries of the handle after ctx ends. The library lets an eviction go on. After stop, the handle
-// can be freed.
+// cancelWith cancels the queries on the handle once ctx has been done for the time overtime. The library does not
+// cancel an eviction. Call stop before you free the handle.
 func cancelWith(ctx context.Context, handle *C.pl_client) (stop func()) {
 	stopping, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -149,5 +155,5 @@ func cancelWith(ctx context.Context, handle *C.pl_client) (stop func()) {
 	}
 }
 
-// cloneSlice keeps the difference between nil and empty.
+// cloneSlice copies a slice. A nil slice stays nil, and an empty one stays empty.
 func cloneSlice[T any](items []T) []T { return append(items[:0:0], items...) }

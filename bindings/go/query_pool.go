@@ -9,37 +9,39 @@ import (
 	"time"
 )
 
-// topic is what a query asks for. Queries with the same topic can share a result.
+// topic is what a query asks for, such as the holders of one lock. Queries with the same topic can share a result.
 type topic struct{ verb, name string }
 
-// queryPool limits the threads of queries. One topic gets only a few, so that a frozen holder does not hold up the
-// queries about other names.
+// queryPool limits how many queries block a thread in the C library at once. One topic gets only a few of the threads,
+// so that queries about a lock with a frozen holder do not hold up queries about other locks.
 type queryPool struct {
 	threads  threadLimit
 	perTopic int
-	// Further turns, which all topics share. At a slow server, a caller has no time to wait for the call before it.
+	// A query needs a turn before it may take a thread. Each topic has perTopic turns, and all topics share these spare
+	// ones. Without them, a query to a slow server could use up its time behind earlier queries with the same topic.
 	spareTurns threadLimit
 
 	mu     sync.Mutex
 	topics map[topic]*topicQueue
-	// The result of the call that has ended last.
+	// The result of the library call that has ended last, whatever its topic.
 	latest *queryResult
 }
 
-// topicQueue exists while queries with its topic run or wait. The mu of the pool guards callers and latest.
+// topicQueue is the state of one topic. It exists while queries with that topic run or wait. queryPool.mu guards the
+// fields callers and latest.
 type topicQueue struct {
 	turns   threadLimit
 	callers int
 	latest  *queryResult
 }
 
-// queryResult is the result of one call of the library. It does not change.
+// queryResult is the result of one call of the library. It never changes once it is stored, so queries can share it.
 type queryResult struct {
 	answer  any
 	err     error
 	begun   time.Time
 	timeout time.Duration
-	// True if the server or a member was silent, and more time might have helped.
+	// True if the call failed because the server, a holder or a waiter was silent, so that more time might have helped.
 	timedOut bool
 }
 
@@ -49,14 +51,17 @@ func newQueryPool(threads, perTopic, spareTurns int) *queryPool {
 	}
 }
 
-// A caller without a deadline takes the timeout of another one only after this wait. It is longer than one probe, so
-// that a short stall fails only the queries that were at the server.
+// leastWaitToShare is how long a query without a deadline must have waited before it may return the timeout error of
+// another query. That is longer than the default timeout of Holders, so a short stall fails only the queries that had
+// already asked the server.
 const leastWaitToShare = 1500 * time.Millisecond
 
 // run waits for a thread, and makes the call. It returns nil if ctx ends before that.
 //
-// A caller that has waited can get the result of another one instead: an answer that was asked for after it came, or a
-// timeout if it has waited for its own time already. Otherwise a silent server would cost that time once for each turn.
+// A query that had to wait can return the result of another query, and skip its own call. With sharesAnswers it takes
+// an answer if the other call began after this query arrived. It takes a timeout error if it has already waited as long
+// as its own timeout. Otherwise the queries would wait for a silent server one after another, and their timeouts would
+// add up.
 func (p *queryPool) run(
 	ctx context.Context, about topic, sharesAnswers bool, timeout func() time.Duration,
 	call func(timeout time.Duration) (any, error),
@@ -83,7 +88,8 @@ func (p *queryPool) run(
 		return nil
 	}
 	defer p.threads.leave()
-	// Without a deadline, nothing else ends the wait behind other topics. Their silent members say nothing about this one.
+	// No deadline limits how long this query waits behind other topics, so it also accepts their timeout errors. The
+	// exception is ErrUnclear: a silent holder of another lock says nothing about the lock of this query.
 	if !hasDeadline {
 		if _, other := p.latestResults(queue); sharesTimeout(other) && !errors.Is(other.err, ErrUnclear) {
 			return other
@@ -92,10 +98,10 @@ func (p *queryPool) run(
 	result := &queryResult{begun: time.Now(), timeout: timeout()}
 	result.answer, result.err = call(result.timeout)
 	if errors.Is(result.err, ErrCancelled) {
-		// It must not replace a result that others can use.
+		// Do not store the result of a cancelled call. It would replace a result that waiting queries can use.
 		return result
 	}
-	// An unknown host is unreachable too, but fails at once.
+	// Check the elapsed time too. An unknown host also gives ErrUnreachable, but at once, and that is not a timeout.
 	result.timedOut = isSilence(result.err) && time.Since(result.begun) >= result.timeout/2
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,7 +109,8 @@ func (p *queryPool) run(
 	return result
 }
 
-// awaitTurn returns the limit that it has entered, or nil if ctx ends first. It prefers the topic's own turns.
+// awaitTurn takes one of the topic's own turns if one is free, and otherwise waits for an own or a spare turn. It
+// returns the threadLimit to which the caller has to give the turn back, or nil if ctx ends first.
 func (p *queryPool) awaitTurn(ctx context.Context, queue *topicQueue) threadLimit {
 	select {
 	case <-queue.turns:

@@ -10,18 +10,20 @@ import (
 	"sync"
 )
 
-// The clauses that an error gets if its caller waits for itself, or may do so.
+// One of these clauses is added to the error of an acquire if its caller has waited, or may have waited, for a lock
+// that the caller itself holds.
 const (
 	nestedClause   = "; its context comes from the function that holds the lock, and locks are not reentrant"
 	ownClause      = "; this goroutine has locked it, and locks are not reentrant"
 	possibleClause = "; the holder may be the caller itself, and locks are not reentrant"
 )
 
-// The library adds such a clause if this process holds the lock. It cannot tell which goroutine does.
+// libraryClause matches the hint about reentrancy that the C library adds to an error if this process holds the lock.
+// The library cannot tell which goroutine holds it, so explainBusy replaces the hint.
 var libraryClause = regexp.MustCompile(`; [^;]*locks are not reentrant`)
 
-// lockedNames counts the holdings of a client by name, and by goroutine where that is known. Usually it is not: that
-// would cost a stack trace for each Lock.
+// lockedNames counts the locks that a client holds, by name, and also by goroutine if that is known. Usually the
+// goroutine is unknown, because finding it would cost a stack trace for each Lock.
 type lockedNames struct {
 	mu     sync.Mutex
 	counts map[lockedName]int
@@ -55,7 +57,8 @@ func (l *lockedNames) hasAny(names []string, owner goroutine) bool {
 	return false
 }
 
-// setHeld replaces the holding, which can be nil. The caller holds mu.
+// setHeld replaces the record of the present grant, and updates the client's counts of held locks. held is nil if the
+// lock is no longer held. The caller holds mu.
 func (c *mutexCore) setHeld(held *holding) {
 	if c.held != nil {
 		c.client.locked.add(c.names, c.held.owner, -1)
@@ -65,7 +68,8 @@ func (c *mutexCore) setHeld(held *holding) {
 	}
 }
 
-// isNested returns whether ctx carries a Hold that keeps this acquire out.
+// isNested returns whether ctx comes from a function, such as that of WithLock, whose lock is still held and blocks an
+// acquire of this Mutex in this mode.
 func (c *mutexCore) isNested(ctx context.Context, mode C.pl_mode) bool {
 	for outer := HoldOf(ctx); outer != nil; outer = outer.outer {
 		other := outer.mutex.core
@@ -82,7 +86,8 @@ func (c *mutexCore) isNested(ctx context.Context, mode C.pl_mode) bool {
 	return false
 }
 
-// conflicts returns whether two Mutexes exclude each other in these modes. A semaphore may have another permit.
+// conflicts returns whether two Mutexes of one client exclude each other in these modes. It is false for a semaphore,
+// which may have another free permit.
 func (c *mutexCore) conflicts(mode C.pl_mode, other *mutexCore, otherMode C.pl_mode) bool {
 	if c.client != other.client || c.isSemaphore || other.isSemaphore {
 		return false
@@ -101,19 +106,23 @@ func (c *mutexCore) writes(name string, mode C.pl_mode) bool {
 	return mode == C.PL_MODE_EXCLUSIVE && (c.written == nil || c.written[name])
 }
 
-// isWriter is false for a reader, and for a lock set that reads all its names.
+// isWriter returns whether an acquire in this mode takes any lock exclusively. It is false for a reader, and for a lock
+// set whose entries are all shared.
 func (c *mutexCore) isWriter(mode C.pl_mode) bool {
 	return mode == C.PL_MODE_EXCLUSIVE && (c.written == nil || len(c.written) > 0)
 }
 
-// warnIfNested only warns, because a goroutine that the function has started can rightly wait for the function's end.
+// warnIfNested logs a warning if ctx comes from a function that holds this lock. The acquire does not fail, because the
+// caller may be a goroutine that the function has started, which can wait until the function returns.
 func (c *mutexCore) warnIfNested(ctx context.Context, mode C.pl_mode) {
 	if !c.failsWhenLocked && c.isNested(ctx, mode) {
 		logging.warn("an acquire waits for a lock that the function of its context holds; locks are not reentrant", c.name)
 	}
 }
 
-// explainBusy says in the error of an acquire whether its caller may have waited for itself.
+// explainBusy corrects the hint about reentrancy in the error of an acquire that found the lock busy or ran out of
+// time. The hint says that the caller holds the lock itself, or may do so. There is no hint if another goroutine is
+// known to be the holder.
 func (c *mutexCore) explainBusy(ctx context.Context, mode C.pl_mode, failed *Error) *Error {
 	if !failed.isBusy() && !errors.Is(failed, context.DeadlineExceeded) {
 		return failed
@@ -123,7 +132,8 @@ func (c *mutexCore) explainBusy(ctx context.Context, mode C.pl_mode, failed *Err
 	case c.isNested(ctx, mode):
 		clause = nestedClause
 	case !locked.hasAny(c.names, anyGoroutine):
-		// The library also knows the holds of other clients.
+		// This client does not hold the lock. Keep any hint of the library, which also knows the other clients of this
+		// process.
 		return failed
 	case locked.hasAny(c.names, unknownGoroutine):
 		clause = possibleClause

@@ -2,7 +2,7 @@ package portalock
 
 // #include <portalock.h>
 //
-// /* Go would have to allocate variables for these results. */
+// /* The results of a call that begins a release, as one value. Output parameters would make Go allocate. */
 // typedef struct { pl_status status; bool pending; pl_error *error; } begun_release;
 //
 // static begun_release begin_release(pl_lock *lock, pl_hold hold)
@@ -15,12 +15,12 @@ import "C"
 
 import "context"
 
-// release ends a hold. The library decides whether that needs the confirmation of the server.
+// release releases a grant of the lock. It waits for the server's confirmation only if the library asks for one.
 func (c *mutexCore) release(handle *C.pl_lock, hold C.pl_hold) error {
 	return c.runRelease(context.Background(), func() C.begun_release { return C.begin_release(handle, hold) })
 }
 
-// releaseUnused ends a hold, and gives its period back.
+// releaseUnused releases a grant of the lock, and removes its period of WithHoldAtLeast.
 func (c *mutexCore) releaseUnused(handle *C.pl_lock, hold C.pl_hold) error {
 	return c.runRelease(context.Background(), func() (r C.begun_release) {
 		r.status = C.pl_hold_release_unused_begin(handle, hold, &r.pending, &r.error)
@@ -28,8 +28,8 @@ func (c *mutexCore) releaseUnused(handle *C.pl_lock, hold C.pl_hold) error {
 	})
 }
 
-// confirmRelease ends a hold, and waits for the server. It must be the last release of the Mutex: if ctx ends first,
-// the next one would get its result.
+// confirmRelease releases a grant of the lock, and waits for the server's confirmation. No other release of this Mutex
+// may follow: if ctx ends first, the result still goes to c.released, and the next release would take it for its own.
 func (c *mutexCore) confirmRelease(ctx context.Context, handle *C.pl_lock, hold C.pl_hold) error {
 	if ctx.Err() != nil {
 		return contextError(ctx, c.name, nil)
@@ -41,7 +41,7 @@ func (c *mutexCore) confirmRelease(ctx context.Context, handle *C.pl_lock, hold 
 	})
 }
 
-// runRelease begins a release, and waits for its result without a thread of the operating system.
+// runRelease begins a release, and waits for its result. The wait blocks no thread of the operating system.
 func (c *mutexCore) runRelease(ctx context.Context, begin func() C.begun_release) error {
 	c.releaseMu.Lock()
 	defer c.releaseMu.Unlock()
@@ -62,8 +62,8 @@ func (c *mutexCore) runRelease(ctx context.Context, begin func() C.begun_release
 	}
 }
 
-// dispose frees the handle. That would drop the event of a release that is under way. So in that case it returns at
-// once, and frees the handle after the release.
+// dispose frees the handle of the lock. Freeing it during a release would drop the event with the result of that
+// release. So in that case dispose returns at once, and a goroutine frees the handle after the release.
 func (c *mutexCore) dispose(handle *C.pl_lock) {
 	free := func() {
 		defer c.releaseMu.Unlock()

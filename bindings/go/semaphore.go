@@ -12,8 +12,9 @@ import (
 	"unsafe"
 )
 
-// Semaphore lets at most a number of holders in at a time, in all processes. Waiters are served in order. All
-// goroutines can use the same Semaphore, and each gets a permit of its own. It needs no Close.
+// Semaphore has a fixed number of permits, which limits how many holders it has at a time, across all processes.
+// Waiters are served in order. All goroutines can use the same Semaphore, and each gets a permit of its own. A
+// Semaphore does not have to be closed.
 type Semaphore struct {
 	client  *Client
 	name    string
@@ -21,9 +22,10 @@ type Semaphore struct {
 	options []MutexOption
 }
 
-// Permit is one permit of a [Semaphore], from its grant to its release. With [WithTake] it stands for several.
+// Permit is one permit of a [Semaphore], from its grant to its release. With [WithTake] it stands for several permits.
 type Permit struct {
-	// Slot is from 0 to one less than the permits. No other holder has the same. Of several, it is the lowest.
+	// Slot is the number of this permit, from 0 to the semaphore's number of permits minus one. No other holder has the
+	// same slot. With [WithTake], Slot is the lowest of the slots that were taken.
 	Slot int
 
 	mutex *Mutex
@@ -65,8 +67,8 @@ func (s *Semaphore) newMutex(ctx context.Context) (*Mutex, error) {
 	return mutex, err
 }
 
-// Acquire waits for a permit. The errors are those of [Mutex.Lock], and [ErrInvalid] if holders have another number
-// of permits and [WithResizable] is not set.
+// Acquire waits for a permit. The errors are those of [Mutex.Lock]. Without [WithResizable], it also fails with
+// [ErrInvalid] if the present holders have set another number of permits.
 func (s *Semaphore) Acquire(ctx context.Context) (*Permit, error) {
 	return permitOf(s.AcquireHold(ctx))
 }
@@ -111,12 +113,14 @@ func (s *Semaphore) acquire(ctx context.Context, lock func(*Mutex, context.Conte
 	return nil, err
 }
 
-// WithPermit is [Mutex.WithLock] for a permit. f also gets the slot.
+// WithPermit acquires a permit, calls f, and releases the permit, as [Mutex.WithLock] does for a lock. f also gets the
+// slot, which is the number of the permit.
 func (s *Semaphore) WithPermit(ctx context.Context, f func(ctx context.Context, slot int) error) error {
 	return s.WithPermits(ctx, func(ctx context.Context, slots []int) error { return f(ctx, slots[0]) })
 }
 
-// WithPermits is like [Semaphore.WithPermit]. f gets all slots of [WithTake], in their order.
+// WithPermits is like [Semaphore.WithPermit], but f gets the slots of all permits that [WithTake] has asked for, in
+// ascending order.
 func (s *Semaphore) WithPermits(ctx context.Context, f func(ctx context.Context, slots []int) error) error {
 	mutex, err := s.newMutex(ctx)
 	if err != nil {
@@ -134,7 +138,8 @@ func (s *Semaphore) WithPermits(ctx context.Context, f func(ctx context.Context,
 
 // Permits says who uses a semaphore. Later versions may add fields.
 type Permits struct {
-	// Total is the number of permits that the holders have set, or the greatest of them; 0 if there is no holder.
+	// Total is the number of permits that the holders have set for the semaphore, or the greatest if their numbers
+	// differ. It is 0 if there is no holder.
 	Total int
 	// Holders are in the order of their slots, and Waiters in the order of the queue.
 	Holders, Waiters []Holder
@@ -172,7 +177,8 @@ func (p Permits) clone() Permits {
 	return p
 }
 
-// readSlots stores the slots before the program sees the Hold. If that fails, it gives the permit back.
+// readSlots asks the library which permits were granted, and stores their slots in the Hold. Call it before the program
+// gets the Hold. If it fails, it releases the permits.
 func (h *Hold) readSlots() (err error) {
 	if h.slots, err = h.mutex.slots(); err != nil {
 		_ = h.ReleaseUnused()
@@ -180,7 +186,7 @@ func (h *Hold) readSlots() (err error) {
 	return err
 }
 
-// slots returns at least one slot, or an error.
+// slots returns the slots of the permits that a semaphore's Mutex holds. It returns at least one slot, or an error.
 func (m *Mutex) slots() ([]int, error) {
 	defer runtime.KeepAlive(m)
 	handle, err := m.core.use()
@@ -191,28 +197,29 @@ func (m *Mutex) slots() ([]int, error) {
 	for slot := C.pl_lock_slot(handle); slot >= 0; slot = C.pl_lock_slot_at(handle, C.size_t(len(slots))) {
 		slots = append(slots, int(slot))
 	}
-	// A loss meanwhile would leave a part of them.
+	// Check that the permits are still held. If they were lost during the loop, the list may be incomplete.
 	if len(slots) == 0 || C.pl_lock_slot(handle) < 0 {
 		return nil, newError(StatusLost, "the permit was lost right after its grant")
 	}
 	return slots, nil
 }
 
-// Slots returns all slots of [WithTake], in their order.
+// Slots returns the slots of all permits that [WithTake] has asked for, in ascending order.
 func (p *Permit) Slots() []int { return p.hold.Slots() }
 
-// Release gives the permit back, as [Mutex.Unlock] does. A second call fails with [ErrClosed]. If it
-// comes during the first, it waits for the end of that call.
+// Release gives the permit back, as [Mutex.Unlock] does for a lock. A second call fails with [ErrClosed], after it has
+// waited for the first call to end.
 func (p *Permit) Release() error { return p.hold.Release() }
 
-// ReleaseUnused gives the permit and its period back, as [Mutex.UnlockUnused] does.
+// ReleaseUnused gives the permit back and removes its period of [WithHoldAtLeast], as [Mutex.UnlockUnused] does.
 func (p *Permit) ReleaseUnused() error { return p.hold.ReleaseUnused() }
 
-// Lost is [Mutex.Lost] for the permit.
+// Lost returns a channel that is closed when the permit is lost. See [Mutex.Lost].
 func (p *Permit) Lost() <-chan struct{} { return p.mutex.Lost() }
 
-// Held is [Mutex.Held] for the permit.
+// Held returns whether the permit is held, as far as this process knows. See [Mutex.Held].
 func (p *Permit) Held() bool { return p.mutex.Held() }
 
-// FencingToken is [Hold.FencingToken] for the permit. Each slot has tokens of its own, and this one belongs to Slot.
+// FencingToken returns the token of the permit, as [Hold.FencingToken] does. Each slot has its own sequence of tokens,
+// and the result belongs to the slot in [Permit.Slot].
 func (p *Permit) FencingToken() (uint64, error) { return p.hold.FencingToken() }

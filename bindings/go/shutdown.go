@@ -9,16 +9,17 @@ import (
 	"sync"
 )
 
-// Shutdown is [Client.Close] for a program that exits next. It ends all waits, and the contexts of the functions that
-// run under a lock, with [ErrClosed]. Then it waits until these functions have returned, and the server has confirmed
-// the release of their locks. So the next holder starts at once, also with [WithReconnect]. A lock of [Mutex.Lock] or
-// [Semaphore.Acquire] has no such function, and is released at once.
+// Shutdown is like [Client.Close], for a program that is about to exit. It ends all waits, and the contexts of the
+// functions that run under a lock, with [ErrClosed]. Then it waits until these functions have returned, and the server
+// has confirmed the release of their locks. So the next holder starts at once, also with [WithReconnect]. A lock that
+// was taken without a function, as by [Mutex.Lock] or [Semaphore.Acquire], is released at once.
 //
 // Shutdown also waits for earlier releases that the server has not confirmed yet, unless [Client.Close] came first.
 //
-// If ctx ends first, Shutdown returns its error, and a function that still runs keeps its lock until it returns. It
-// also fails with [ErrLost], and with [ErrTimeout] if ctx has no deadline and a confirmation takes
-// 5 s. In each case the client is closed. Do not call it from a function under a lock: it would wait for itself.
+// If ctx ends first, Shutdown returns the error of ctx, and a function that still runs keeps its lock until it returns.
+// Shutdown also fails with [ErrLost] if a lock was lost, and with [ErrTimeout] if ctx has no deadline and a
+// confirmation takes 5 s. In each case the client is closed. Do not call Shutdown from a function under a lock, because
+// it would wait for that function.
 func (c *Client) Shutdown(ctx context.Context) error {
 	runtime.SetFinalizer(c, nil)
 	k := c.core
@@ -53,7 +54,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return k.flush(ctx)
 }
 
-// flush waits for the releases that did not wait for the server themselves.
+// flush waits until the server has confirmed the earlier releases, which may have returned without a confirmation.
 func (k *clientCore) flush(ctx context.Context) error {
 	if k.shut() != nil {
 		return nil
@@ -68,7 +69,7 @@ func (k *clientCore) flush(ctx context.Context) error {
 	return err
 }
 
-// shuttingDown returns the context of Shutdown; nil before that.
+// shuttingDown returns the context that was passed to Shutdown, or nil if Shutdown has not been called.
 func (k *clientCore) shuttingDown() context.Context {
 	k.mu.Lock()
 	defer k.mu.Unlock()

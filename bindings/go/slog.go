@@ -14,8 +14,8 @@ var slogLevels = [...]slog.Level{
 // SetLogger sends the log of all clients to logger, with the fields as attributes. nil turns the log off. Otherwise
 // it is like [SetLogHandler].
 //
-// The library makes only the lines that logger takes at this moment. So call SetLogger again after you have lowered
-// its level.
+// The library produces lines only for the levels that logger has enabled at the time of this call. So call SetLogger
+// again after you have lowered the level of logger.
 func SetLogger(logger *slog.Logger) {
 	ctx, level := context.Background(), LogOff
 	for logger != nil && level < LogDebug && logger.Enabled(ctx, slogLevels[level+1]) {

@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// Stats are the statistics of a Client at one moment, counted from its making. All values except Held,
-// Waiting and Stalled only rise. Later versions may add fields.
+// Stats are the statistics of a Client at one moment, counted since [NewClient]. All values except Held, Waiting and
+// Stalled only rise. Later versions may add fields.
 type Stats struct {
-	// These count each call that asks for a lock, a permit or a set, by its end. Acquires got it. Locked did not want
-	// to wait. Timeouts ended with [ErrTimeout], or at the deadline of their context. Cancelled were cancelled by their
-	// context or by Close. Failed ended for another reason.
+	// Each call that asks for a lock, a permit or a lock set counts in one of these fields when it ends. Acquires
+	// counts the calls that succeeded, and Locked those that found the lock busy and did not want to wait. Timeouts
+	// counts those that ended with [ErrTimeout] or at the deadline of their context. Cancelled counts those that their
+	// context or Close cancelled, and Failed those that ended for any other reason.
 	Acquires, Locked, Timeouts, Cancelled, Failed uint64
 	// HandOvers counts acquires that had to wait, and that got the lock when the holder or waiter before them
 	// left.
@@ -22,7 +23,8 @@ type Stats struct {
 	Losses uint64
 	// Returns counts how often a holder with [WithReconnect] has kept its lock on a new connection.
 	Returns uint64
-	// Reaps counts connections of silent members that this client has ended.
+	// Reaps counts the connections of other holders and waiters that this client has ended, because they did not
+	// answer.
 	Reaps uint64
 	// HealthChecks counts health checks that were sent.
 	HealthChecks uint64

@@ -3,7 +3,8 @@ package portalock
 /*
 #include <portalock.h>
 
-// Libraries before 0.8.0 lack this function. It only changes statistics, so the package works without it.
+// The function is declared weak, because C libraries before 0.8.0 lack it. It only changes statistics, so the
+// package works without it.
 __attribute__((weak)) void pl_lock_count_deadline(struct pl_lock *lock, int64_t left_us);
 
 static void count_deadline(pl_lock *lock, int64_t left_us) {
@@ -18,11 +19,13 @@ import (
 	"time"
 )
 
-// tally counts the calls that wait or end at the gate of a Mutex, where the library does not see them. It needs no
-// mutex, because the library ignores a handle that was freed.
+// tally adds to the library's statistics the calls that the library cannot see: those that wait or fail at the gate,
+// where the goroutines that share a Mutex take turns. A tally needs no mutex against Close, because the library ignores
+// a handle that was freed.
 type tally struct{ handle *C.pl_lock }
 
-// comes counts a call as waiting. hasTurn or ends has to follow.
+// comes counts a call as waiting, and returns the start of the wait. When the wait is over, the caller has to call
+// hasTurn if it goes on to acquire, and otherwise the method ends.
 func (t tally) comes() time.Time {
 	C.pl_lock_count_caller(t.handle)
 	return time.Now()
@@ -36,21 +39,22 @@ func (t tally) ends(status Status, since time.Time) {
 	C.pl_lock_count_outcome(t.handle, C.pl_status(status), C.int64_t(time.Since(since).Microseconds()))
 }
 
-// endsAtOnce counts a call that does not wait.
+// endsAtOnce counts a call that fails with this status without having waited.
 func (t tally) endsAtOnce(status Status) {
 	C.pl_lock_count_caller(t.handle)
 	C.pl_lock_count_outcome(t.handle, C.pl_status(status), 0)
 }
 
-// expects makes the next acquire count as a timeout if it fails at the deadline of its context. The library's timer can
-// be earlier than that of the context.
+// expects tells the library the deadline of the context, so that the next acquire counts as a timeout if it fails at
+// that deadline. The library's timer can end the acquire just before the context ends, and during an outage the acquire
+// would otherwise count as failed.
 func (t tally) expects(deadline time.Time) {
 	if !deadline.IsZero() {
 		C.count_deadline(t.handle, C.int64_t(time.Until(deadline).Microseconds()))
 	}
 }
 
-// outcomeOf returns what the end of a context counts as.
+// outcomeOf returns the status under which the statistics count a call whose context has ended.
 func outcomeOf(ctx context.Context) Status {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return StatusTimeout

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// threadLimit limits the calls of one kind that are in the library at a time. The runtime gives a thread of the operating
-// system to each call that blocks there, even on a mutex, and aborts the program if it gets none.
+// threadLimit is a counting semaphore that limits how many calls of one kind are in the C library at a time. The Go
+// runtime needs a thread of the operating system for each call that blocks in C, even on a mutex, and aborts the
+// program if it cannot create one.
 type threadLimit chan struct{}
 
 func newLimit(count int) threadLimit {
@@ -21,7 +22,8 @@ func newLimit(count int) threadLimit {
 
 func (t threadLimit) enter() { <-t }
 
-// enterUnless returns false if it has to wait, and done is closed first.
+// enterUnless waits until the limit allows another call, and returns true. It returns false if it has to wait, and done
+// is closed first.
 func (t threadLimit) enterUnless(done <-chan struct{}) bool {
 	select {
 	case <-t:
@@ -38,12 +40,14 @@ func (t threadLimit) enterUnless(done <-chan struct{}) bool {
 
 func (t threadLimit) leave() { t <- struct{}{} }
 
-// clientThreads are the limits of one client. Each kind has its own, so that slow calls do not hold up the others.
-// Never wait for one under a mutex, because the delivery of events needs those.
+// clientThreads has the thread limits of one client. Each kind of call has its own limit, so that slow calls do not
+// hold up the others. Never wait for a limit while you hold clientCore.mu or mutexCore.mu, because that would stall the
+// delivery of events, which needs these mutexes.
 type clientThreads struct {
-	// Calls that do not wait for the server. A semaphore or a set takes far longer to build than one lock.
+	// These limit the calls that do not wait for the server. composites is for building semaphores and lock sets, which
+	// takes far longer than building one lock, and brief is for the other calls.
 	brief, composites threadLimit
-	// Calls that do. The flush of Shutdown counts as a ping.
+	// These limit the calls that wait for the server. The final wait of Shutdown, in flush, uses the pool pings.
 	pings, queries, patientQueries, evictions *queryPool
 }
 
@@ -55,8 +59,8 @@ func newClientThreads() clientThreads {
 	}
 }
 
-// queriesFor keeps queries with a distant deadline apart. During a stall they keep their threads for long, and the others
-// have to fail in their own time.
+// queriesFor returns the pool for a query under ctx. Queries with a distant deadline have a pool of their own. When the
+// server stalls, they keep their threads for a long time, and would prevent other queries from failing on time.
 func (t *clientThreads) queriesFor(ctx context.Context) *queryPool {
 	const distant = 10 * time.Second
 	if deadline, some := ctx.Deadline(); some && time.Until(deadline) > distant {

@@ -9,17 +9,19 @@ import (
 	"time"
 )
 
-// verification is one verify of the library. A Mutex has one under way at most, because a full event queue keeps only
-// one result for each lock. The goroutines that call Verify meanwhile share the next one.
+// verification is one request to the server to confirm that the lock is held. A Mutex has at most one under way,
+// because the library's event queue, when full, keeps only one such result for each lock. The goroutines that call
+// Verify meanwhile wait, and share the next request.
 type verification struct {
 	hold C.pl_hold
-	// Closed at the end. ended and err are written before that, under the mu of the mutexCore.
+	// done is closed when the result has arrived. ended and err are written before that, under mutexCore.mu.
 	done  chan struct{}
 	ended bool
 	err   error
 }
 
-// verify waits for the server without a thread of the operating system. own is as in endedHolding.
+// verify implements Verify, and blocks no thread of the operating system while it waits for the server. own is the
+// grant to verify for Hold.Verify, and nil for Mutex.Verify.
 func (c *mutexCore) verify(ctx context.Context, own *holding) error {
 	hold, stale, err := c.toVerify(own)
 	if err != nil {
@@ -40,7 +42,9 @@ func (c *mutexCore) verify(ctx context.Context, own *holding) error {
 		}
 		select {
 		case <-v.done:
-			// Another goroutine may have had less time than this one.
+			// Use the result of another goroutine's request only if the request began after this call, and is about the
+			// same hold. Do not use its timeout either, because that goroutine may have allowed less time than this
+			// call does.
 			if own || v != stale && v.hold == hold && !errors.Is(v.err, ErrTimeout) {
 				return c.closedOr(v.err)
 			}
@@ -55,8 +59,8 @@ func (c *mutexCore) verify(ctx context.Context, own *holding) error {
 	return contextError(ctx, c.name, nil)
 }
 
-// toVerify returns the hold to ask about, and the latest verification. That began before this call, and so does not
-// prove that the lock is still held.
+// toVerify returns the library's id of the hold to verify, and the latest verification. That verification began before
+// the present call of Verify, so its result does not prove that the lock is still held.
 func (c *mutexCore) toVerify(own *holding) (C.pl_hold, *verification, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +73,8 @@ func (c *mutexCore) toVerify(own *holding) (C.pl_hold, *verification, error) {
 	return C.pl_lock_latest_hold(c.handle), c.verification, nil
 }
 
-// nextVerification returns the verification to wait for, and whether this call has begun it. If the result is known at
-// once, it returns only that.
+// nextVerification returns the verification to wait for, and whether this call has begun it. If the result is known
+// without a wait, the verification is nil, and the error is the result.
 func (c *mutexCore) nextVerification(hold C.pl_hold, stale *verification, end time.Time) (*verification, bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,7 +84,7 @@ func (c *mutexCore) nextVerification(hold C.pl_hold, stale *verification, end ti
 	var e *C.pl_error
 	if latest := c.verification; latest != nil && (latest != stale || !latest.ended) {
 		if !c.holds() || hold != C.pl_lock_latest_hold(c.handle) {
-			// The library knows why, and needs no server for that.
+			// The hold has ended. The library returns the reason at once, without asking the server.
 			return nil, false, failure(C.pl_hold_verify(c.handle, hold, 0, &e), e)
 		}
 		return latest, false, nil
@@ -101,7 +105,7 @@ func (c *mutexCore) onVerified(err error) {
 	close(c.verification.done)
 }
 
-// closedOr replaces an error if the Mutex was closed meanwhile.
+// closedOr returns err, but replaces a non-nil err by ErrClosed if the Mutex has been closed.
 func (c *mutexCore) closedOr(err error) error {
 	if _, closed := c.use(); err != nil && closed != nil {
 		return closed

@@ -17,9 +17,10 @@ import (
 // [Hold] in that context, with its fencing token. An acquire of the same lock with that context logs a warning, and
 // waits: locks are not reentrant.
 //
-// WithLock returns the error of [Mutex.Lock] if that fails, and else the error of f. If the lock was lost,
-// errors.Is finds both ErrLost and the error of f in the result. A hold that began after the loss is left alone.
-// If f unlocks, WithLock releases a later hold only if the goroutine of f has taken it with Lock or a similar method.
+// WithLock returns the error of [Mutex.Lock] if that fails, and else the error of f. If the lock was lost, errors.Is
+// finds both ErrLost and the error of f in the result. If the Mutex was acquired again after the loss, WithLock does
+// not release that later hold. If f itself unlocks, WithLock releases a later hold only if the goroutine of f has taken
+// it with Lock or a similar method.
 func (m *Mutex) WithLock(ctx context.Context, f func(ctx context.Context) error) error {
 	_, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, forFunction, f)
 	return err
@@ -44,7 +45,8 @@ func (c *Client) WithLock(
 	return mutex.WithLock(ctx, f)
 }
 
-// with also returns the holding under which f ran; nil if it did not run.
+// with implements WithLock, WithRLock and one term of Campaign. Besides the error, it returns the record of the grant
+// under which f ran, or nil if the acquire failed.
 func (m *Mutex) with(
 	ctx context.Context, mode C.pl_mode, why purpose, f func(context.Context) error,
 ) (held *holding, err error) {
@@ -73,8 +75,8 @@ func (m *Mutex) with(
 	return held, f(inner)
 }
 
-// joined returns one error for both. The error of the release comes first, because after a loss f may have
-// acted too late.
+// joined combines the error of the release and the error that the function of WithLock has returned. The status of the
+// release takes precedence, because after a loss the function may have acted without the lock.
 func joined(unlocked, returned error) error {
 	if unlocked == nil {
 		return returned

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// number is a metric with one value.
+// number describes a counter or gauge whose value is one field of the client's statistics.
 type number struct {
 	name, help string
 	kind       prometheus.ValueType
@@ -40,12 +40,12 @@ var numbers = []number{
 type collector struct {
 	client          *portalock.Client
 	acquires, waits *prometheus.Desc
-	// In the order of the variable numbers.
+	// One description for each entry of the package variable numbers, in the same order.
 	numbers []*prometheus.Desc
 }
 
-// NewCollector returns a collector for the statistics of a client. The labels are added to all its metrics, and may
-// be nil. Several clients in one registry need different values for them.
+// NewCollector returns a collector for the statistics of a client. The labels are added to all its metrics, and may be
+// nil. If several clients share a registry, each needs different label values.
 //
 // A scrape sends nothing to the server. A closed client has no metrics, and does not fail the scrape.
 func NewCollector(client *portalock.Client, labels prometheus.Labels) prometheus.Collector {
