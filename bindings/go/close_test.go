@@ -19,7 +19,7 @@ func TestCloseEndsWaitingAcquires(t *testing.T) {
 	wait := func(mutex *Mutex) { go func() { outcomes <- mutex.Lock(background) }() }
 	wait(waiter)
 	wait(other)
-	wait(holder) // waits inside the program, because this Mutex holds
+	wait(holder) // This call waits in the process, and not at the server, because its Mutex is locked.
 	eventually(t, "all wait", func() bool { return s.members(t, "c") == 3 })
 	must(t, waiter.Close())
 	if err := <-outcomes; !errors.Is(err, ErrClosed) {
@@ -149,7 +149,8 @@ func TestUnclosedObjectsAreReportedAndFreed(t *testing.T) {
 	eventually(t, "it is released", func() bool { return s.members(t, "kept") == 0 })
 }
 
-// forget makes objects in a frame of its own, so that no stack of the caller refers to them.
+// forget makes a client and three mutexes, and closes only one Mutex. It has a stack frame of its own, so that the
+// caller's stack keeps no reference that would stop the garbage collector from finalizing the objects.
 //
 //go:noinline
 func forget(t *testing.T, s *server) {

@@ -105,7 +105,7 @@ func TestQueriesEndWithTheirContext(t *testing.T) {
 	}
 }
 
-// A cancelled acquire leaves no member and no held lock, even if it was granted at that moment.
+// A cancelled acquire leaves no subscription and no held lock behind, even if the lock was granted at that moment.
 func TestCancellationAtRandomMomentsLeavesNothingBehind(t *testing.T) {
 	s := start(t)
 	client := s.client(t)

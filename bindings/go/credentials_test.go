@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// startWithUsers skips the test if the server has no users with rules for channels, as before Redis 6.2.
+// startWithUsers starts a server. It skips the test if the server has no ACL rules for channels, as before Redis 6.2.
 func startWithUsers(t *testing.T) *server {
 	s := start(t)
 	setting, err := s.command("CONFIG GET acl-pubsub-default")

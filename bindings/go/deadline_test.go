@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// lateContext goes on after its deadline, until the context within it ends.
+// lateContext reports a deadline, but does not end at that deadline. It ends only when the embedded context does.
 type lateContext struct {
 	context.Context
 	deadline time.Time
@@ -135,7 +135,8 @@ func TestAShortStallFailsOnlyTheQueriesThatWereAtTheServer(t *testing.T) {
 			failed++
 		}
 	}
-	// On a slow machine the stall is not short.
+	// Judge the count only if the stall was short. On a slow machine it can last so long that the waiting queries
+	// rightly fail too.
 	if failed > threads && time.Since(begun) < leastWaitToShare {
 		t.Fatal(failed, "queries have failed")
 	}

@@ -90,8 +90,8 @@ func ExampleMutex_Lost() {
 	// Output: worked, and left: <nil>
 }
 
-// A resource that remembers the highest token can refuse a holder that acts too late. Ask the Hold for the token, and
-// not the Mutex, which could give a late goroutine that of the next holder.
+// A resource that remembers the highest token can refuse a holder that acts too late. Ask the Hold for the token. The
+// Mutex could give the next holder's token to a goroutine whose own grant has ended.
 func ExampleHold_FencingToken() {
 	client, err := portalock.NewClient(url())
 	if err != nil {

@@ -195,7 +195,8 @@ func TestOneMissedUnlockSpoilsOneRoundOfItsGoroutine(t *testing.T) {
 			t.Fatal(round, err)
 		}
 	}
-	// The Unlock is still missing, so that of another goroutine may be the late one.
+	// The Unlock of the first hold is still missing. So the Mutex has to assume that an Unlock from another goroutine
+	// is meant for that hold, and must keep the present one.
 	must(t, m.Lock(background))
 	reachedLimit(t, inOtherGoroutine(m.Unlock))
 	if !isLocked(m) {
@@ -203,7 +204,8 @@ func TestOneMissedUnlockSpoilsOneRoundOfItsGoroutine(t *testing.T) {
 	}
 }
 
-// isLocked returns whether the Mutex still waits for a release, whichever goroutine asks, and also after a loss.
+// isLocked returns whether the Mutex has a grant that the program has not released. Unlike Held, it gives the same
+// answer to every goroutine, and stays true after a loss.
 func isLocked(m *Mutex) bool {
 	m.core.mu.Lock()
 	defer m.core.mu.Unlock()

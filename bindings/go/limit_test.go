@@ -23,7 +23,8 @@ func reachedLimit(t *testing.T, err error) {
 	}
 }
 
-// secondHoldGoesOn allows for a slow machine, on which the second hold reaches its own limit.
+// secondHoldGoesOn checks that the late release of the first hold has not ended the second. It skips the check if the
+// machine was so slow that the second hold may have reached its own time limit.
 func secondHoldGoesOn(t *testing.T, m *Mutex, begun time.Time) {
 	t.Helper()
 	if !m.Held() && time.Since(begun) < 2*testLimit+testGrace {

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// logged collects the lines about one lock, and returns a function that finds the first with these words.
+// logged collects the log lines about one lock. It returns a function that waits for a line with the given words, and
+// returns the first such line.
 func logged(t *testing.T, level LogLevel, name string) func(words string) LogLine {
 	var mu sync.Mutex
 	var lines []LogLine
@@ -67,7 +68,8 @@ func TestAHandlerThatBlocksDelaysNoLock(t *testing.T) {
 	must(t, client.Close())
 }
 
-// The test runs itself as a program that sets no handler.
+// The test starts its own binary again as a child process, which sets no log handler, and reads the child's standard
+// error.
 func TestWithoutAHandlerWarningsGoToStandardErrorOnce(t *testing.T) {
 	if socket := os.Getenv("MISSING_SOCKET"); socket != "" {
 		client, err := NewClient("unix://" + socket)

@@ -25,7 +25,7 @@ func TestALostLockIsReported(t *testing.T) {
 	if err := mutex.Verify(background); !errors.Is(err, ErrLost) {
 		t.Fatal(err)
 	}
-	// Others can get the lock before the goroutine notices the loss.
+	// Another Mutex can get the lost lock, although the former holder has not called Unlock yet.
 	must(t, waiter.Lock(background))
 	must(t, waiter.Unlock())
 	var e *Error
@@ -96,7 +96,8 @@ func TestAHoldIsCertainForItsSessionTimeout(t *testing.T) {
 	}
 }
 
-// doubtful returns a held Mutex whose server has stopped answering.
+// doubtful returns a held Mutex whose server has stopped answering. The last confirmation of the lock is so old that
+// Unlock has to wait for the server.
 func doubtful(t *testing.T, s *server) *Mutex {
 	mutex := named(t, s.client(t), "doubtful", WithUnavailableTimeout(100*time.Millisecond))
 	must(t, mutex.Lock(background))
@@ -112,7 +113,7 @@ func TestUnlockReportsALossIfTheServerDoesNotConfirm(t *testing.T) {
 	unlocked := make(chan error, 1)
 	go func() { unlocked <- mutex.Unlock() }()
 	time.Sleep(100 * time.Millisecond)
-	// Other goroutines do not have to wait for the server.
+	// While that Unlock waits for the server, calls from other goroutines return at once.
 	if mutex.Held() || mutex.Lost() != nil {
 		t.Error("held while it is unlocked")
 	}
@@ -222,7 +223,8 @@ func TestARestartOfTheServerEndsAllLocks(t *testing.T) {
 	must(t, <-waited)
 }
 
-// The connection ends at any moment. Lock tries again, or Unlock reports the loss.
+// The test kills the connections of the locks every 2 ms. If that hits an acquire, Lock has to try again. If it hits a
+// holder, Unlock has to report the loss.
 func TestNoLossIsMissed(t *testing.T) {
 	s := start(t)
 	client := s.client(t)

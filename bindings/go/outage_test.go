@@ -29,7 +29,7 @@ func TestAStandbyShowsAnOutageUntilItIsOver(t *testing.T) {
 	must(t, named(t, s.client(t), "office", WithSessionTimeout(time.Minute)).Lock(background))
 	client := s.client(t)
 	standby := named(t, client, "office")
-	// The server stays, with its holder, but takes no new connection.
+	// Renaming the socket keeps new connections out, while the server runs on and the holder stays connected.
 	hidden := s.socket() + "-hidden"
 	must(t, os.Rename(s.socket(), hidden))
 	exports, err := client.NewSemaphore("export", 4)

@@ -8,16 +8,18 @@ import (
 	"time"
 )
 
-// tooMany is more than the number of events that the library keeps.
+// tooMany is more than the 4096 events that fit into the library's event queue.
 const tooMany = 5000
 
-// isHeld asks the library directly, because the Mutex may not know yet.
+// isHeld asks the C library whether the lock is held. Mutex.Held would not do, because the event of the grant may not
+// have reached the Mutex yet.
 func isHeld(mutex *Mutex) bool {
 	_, held := mutex.VerifiedAge()
 	return held
 }
 
-// flood acquires and releases through the library, past the Mutexes, until there are more events than it keeps.
+// flood overfills the library's event queue with the events of grants. It starts the acquires directly in the library,
+// because Mutex.Lock would wait for the events to be delivered.
 func flood(t *testing.T, mutexes []*Mutex) {
 	for begun := 0; begun < tooMany; begun += len(mutexes) {
 		for _, mutex := range mutexes {
@@ -26,7 +28,8 @@ func flood(t *testing.T, mutexes []*Mutex) {
 		for _, mutex := range mutexes {
 			eventually(t, "it is granted", func() bool { return isHeld(mutex) })
 		}
-		// The event of a grant comes a moment later, unless the lock is released before that.
+		// The library queues the event shortly after the grant, and queues none if the lock is released before that. So
+		// wait before the release.
 		time.Sleep(3 * time.Millisecond)
 		for _, mutex := range mutexes {
 			release(mutex)
@@ -47,7 +50,8 @@ func TestNoResultIsLostWhenTheEventQueueIsFull(t *testing.T) {
 	must(t, busy.Lock(background))
 	var mutexes []*Mutex
 	for i := 0; i < 64; i++ {
-		// A release in doubt would wait for its event.
+		// The long unavailable timeout lets a release return without the server's confirmation. The confirmation would
+		// come as an event, and this test blocks the delivery of events.
 		mutexes = append(mutexes, named(t, client, fmt.Sprint("flood-", i), WithUnavailableTimeout(time.Minute)))
 	}
 	lost, won := named(t, client, "lost"), named(t, client, "won")
@@ -62,8 +66,8 @@ func TestNoResultIsLostWhenTheEventQueueIsFull(t *testing.T) {
 		return outcome
 	}
 
-	client.core.mu.Lock()  // no event can be delivered while this is locked
-	asking.Add(mostAsking) // so that every grant has to come by an event
+	client.core.mu.Lock()  // No event can be delivered while this mutex is locked.
+	asking.Add(mostAsking) // This turns off the fast path, so every grant has to come as an event.
 	flood(t, mutexes)
 	s.sever(t, "lost")
 	wonOutcome, failedOutcome := lock(background, won), lock(background, failed)

@@ -46,7 +46,8 @@ func TestAnUnusedLockOrPermitGivesItsPeriodBack(t *testing.T) {
 	}
 }
 
-// unseenGrant lets a Mutex with a period wait, calls meanwhile, and then frees the lock for it.
+// unseenGrant makes a Mutex with WithHoldAtLeast wait for a held lock, and calls the function meanwhile on its core.
+// Then it releases the lock, so that the library grants it to the waiting Mutex. The channel gets the result of Lock.
 func unseenGrant(t *testing.T, s *server, meanwhile func(*mutexCore)) (*Mutex, <-chan error) {
 	client := s.client(t)
 	holder, job := named(t, client, "job"), named(t, client, "job", hourly...)
@@ -63,7 +64,8 @@ func unseenGrant(t *testing.T, s *server, meanwhile func(*mutexCore)) (*Mutex, <
 
 func TestAGrantThatCrossesACancellationGivesItsPeriodBack(t *testing.T) {
 	s := start(t)
-	// This is what a context leaves behind if it ends too late for the library.
+	// Mark the acquire as cancelled without telling the library. The same state arises if a context ends just after the
+	// library has granted the lock.
 	_, ended := unseenGrant(t, s, func(c *mutexCore) { c.attempt.abandoned = true })
 	<-ended
 	must(t, named(t, s.client(t), "job", hourly...).Lock(background))
@@ -71,7 +73,7 @@ func TestAGrantThatCrossesACancellationGivesItsPeriodBack(t *testing.T) {
 
 func TestAGrantThatCrossesACloseGivesItsPeriodBack(t *testing.T) {
 	s := start(t)
-	// The event of the grant does not reach the Mutex.
+	// Unregister the Mutex from its client, so that the event of the grant never reaches the Mutex.
 	job, ended := unseenGrant(t, s, func(c *mutexCore) { c.client.remove(c.tag) })
 	eventually(t, "the period is stored", func() bool {
 		holders, err := job.Holders(background)
@@ -84,7 +86,8 @@ func TestAGrantThatCrossesACloseGivesItsPeriodBack(t *testing.T) {
 	must(t, named(t, s.client(t), "job", hourly...).Lock(background))
 }
 
-// queueRelease begins a release that finds no free thread. finish lets it go on, and checks its result.
+// queueRelease uses up the thread limit and then begins a release, which therefore waits before it reaches the library.
+// finish lets the release go on, and checks its result.
 func queueRelease(t *testing.T, mutex *Mutex, limit threadLimit, release func() error) (finish func(want error)) {
 	for i := 0; i < cap(limit); i++ {
 		limit.enter()

@@ -258,8 +258,9 @@ func TestAWatchDoesNotTakeSilenceForNobody(t *testing.T) {
 	}
 }
 
-// After a pause of the process, Held is false for a round trip, and then the hold goes on. The test runs itself as
-// that process.
+// After the process was stopped for longer than the session timeout, Held is false for one round trip, and then the
+// hold goes on. A leader that returns because of that answer has not resigned, so Campaign has to start a new term. The
+// test runs its own binary as the process that is stopped.
 func TestALeaderThatHasStoppedAtADoubtCampaignsAgain(t *testing.T) {
 	if os.Getenv("IS_THE_LEADER") == "" {
 		leader := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")

@@ -34,7 +34,7 @@ func TestATimeoutOnAnOwnNameSaysThatLocksAreNotReentrant(t *testing.T) {
 func TestABusyLockNamesReentrancyAsFarAsItsHolderIsKnown(t *testing.T) {
 	client := start(t).client(t)
 	hasty := append(enduring, WithTimeout(time.Second))
-	// A limit makes a Mutex note its goroutines.
+	// With WithHoldAtMost, a Mutex records which goroutine has locked it.
 	known := named(t, client, "order", append(enduring, WithHoldAtMost(time.Hour))...)
 	unknown, waiter := named(t, client, "order", enduring...), named(t, client, "order", hasty...)
 	expectClause := func(want string, err error) {
@@ -74,7 +74,8 @@ func TestANestedWithLockWarnsAndWaits(t *testing.T) {
 	detached(nil)
 }
 
-// valuesOnly takes its values from another context, and does not end with that.
+// valuesOnly is a context that has the values of the context in the field values, but does not end when that context
+// ends.
 type valuesOnly struct {
 	context.Context
 	values context.Context
@@ -90,7 +91,7 @@ func TestOnlyAHoldThatKeepsTheAcquireOutCountsAsNested(t *testing.T) {
 		must(t, err)
 		return set
 	}
-	// A test cannot name the constants of C.
+	// These are PL_MODE_SHARED and PL_MODE_EXCLUSIVE. A test file cannot use cgo, and so cannot name them.
 	const shared, exclusive = 1, 2
 	var ended context.Context
 	must(t, reader.WithRLock(background, func(ctx context.Context) error {

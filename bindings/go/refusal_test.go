@@ -71,7 +71,8 @@ func TestAReaderThatHasGivenUpRefusesNoWriter(t *testing.T) {
 	expectError(t, m.RLock(background), ErrClosed)
 }
 
-// The writer releases only after the reader has returned. So a reader that waits for it runs into its deadline.
+// The writer releases the lock only after all readers have returned. So a reader that wrongly waits for the writer runs
+// into its deadline, and fails the test.
 func TestAReaderNeverWaitsForAWriterThatComesAtTheSameMoment(t *testing.T) {
 	m := named(t, start(t).client(t), "schema", hastyOptions()...)
 	for round := 0; round < 300; round++ {
@@ -87,7 +88,7 @@ func TestAReaderNeverWaitsForAWriterThatComesAtTheSameMoment(t *testing.T) {
 				}
 			}()
 		}
-		time.Sleep(time.Duration(round%10) * 20 * time.Microsecond) // varies who comes first
+		time.Sleep(time.Duration(round%10) * 20 * time.Microsecond) // Vary whether a reader or the writer is first.
 		writer, err := m.Acquire(ctx)
 		readers.Wait()
 		cancel()

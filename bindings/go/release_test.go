@@ -25,8 +25,8 @@ func TestOneOfTwoReleasesOfAPermitSucceeds(t *testing.T) {
 	}
 }
 
-// stallRelease begins the release of a Hold, and stops it just before it reaches the library. It goes on after a
-// pause, in which the Mutex must not be closed.
+// stallRelease begins the release of a Hold, and blocks it for 100 ms just before it reaches the library. The test
+// fails if the Mutex is closed in that time. The channel gets the result of the release.
 func stallRelease(t *testing.T, hold *Hold) <-chan error {
 	core := hold.mutex.core
 	core.releaseMu.Lock()

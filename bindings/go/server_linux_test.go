@@ -2,5 +2,5 @@ package portalock
 
 import "syscall"
 
-// Only Linux can end a server when its test process is killed.
+// Kill the test's Redis server if the test process dies. Only Linux has this setting.
 func init() { serverAttributes.Pdeathsig = syscall.SIGKILL }

@@ -24,9 +24,9 @@ type server struct {
 	process  *exec.Cmd
 }
 
-// launch starts a server with further arguments.
+// launch starts a redis-server, and adds settings to its command line.
 func launch(settings ...string) (*server, error) {
-	// A short path, because the path of a unix socket must be short.
+	// Use a short directory name, because the path of a unix socket has a length limit.
 	dir, err := os.MkdirTemp("", "pl")
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (s *server) kill() {
 	}
 }
 
-// pause stops the server until resume. Its clients are not told.
+// pause freezes the server until resume is called. The connections stay open, but get no answers.
 func (s *server) pause() { s.process.Process.Signal(syscall.SIGSTOP) }
 
 func (s *server) resume() { s.process.Process.Signal(syscall.SIGCONT) }
@@ -80,7 +80,8 @@ func (s *server) socket() string { return filepath.Join(s.dir, "s") }
 
 func (s *server) url() string { return "unix://" + s.socket() }
 
-// command sends one command and returns its reply as text. The words must not contain spaces.
+// command sends one command and returns its reply as text. The server splits words into arguments at spaces outside
+// quotes.
 func (s *server) command(words string) (string, error) {
 	connection, err := net.Dial("unix", s.socket())
 	if err != nil {
@@ -125,7 +126,8 @@ func reply(from *bufio.Reader) (string, error) {
 	return strings.Join(items, "\n"), nil
 }
 
-// members returns the number of members of a lock and of waiters in its line.
+// members returns how many connections hold a lock or wait for it. They are subscribed to the lock's channel, or to a
+// second channel on which further waiters queue.
 func (s *server) members(t testing.TB, name string) int {
 	t.Helper()
 	return s.followers(t, name) + s.followers(t, fmt.Sprintf("%s-%032x", name, 1))
@@ -144,7 +146,8 @@ func (s *server) followers(t testing.TB, channel string) int {
 	return count
 }
 
-// sever ends the connections of all members of a lock, and returns their number.
+// sever kills the connections that are named after this lock, which are those of its holders and waiters, and returns
+// their number.
 func (s *server) sever(t testing.TB, channel string) int {
 	t.Helper()
 	list, err := s.command("CLIENT LIST")

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// leadWithLastStep begins a term, which ends with this step.
+// leadWithLastStep starts a Campaign, and waits until it leads. When the leader's context ends, the leader calls step,
+// and then returns. expect waits for Campaign to return, and checks its error.
 func leadWithLastStep(t *testing.T, office *Mutex, step func()) (expect func(error)) {
 	leads := make(chan struct{})
 	expect = together(t, 1, func(int) error {

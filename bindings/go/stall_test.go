@@ -15,13 +15,14 @@ import (
 	"time"
 )
 
-// relay carries connections to a server. It can stall some of a client's connections, as one node of a cluster does.
+// relay is a proxy in front of a server. It can stall some of a client's connections while others work, as happens when
+// one node of a cluster hangs.
 type relay struct {
 	server
 	mu sync.Mutex
-	// Locked while the replies on the connections that were accepted under it stall.
+	// Each new connection gets the present valve. While a valve is locked, its connections get no replies.
 	valve *sync.RWMutex
-	// For how many nanoseconds a new connection gets no replies.
+	// delay is how long the relay holds back the replies on a new connection, in nanoseconds.
 	delay    atomic.Int64
 	accepted atomic.Int64
 }
@@ -78,7 +79,8 @@ func (r *relay) stall(t *testing.T) (resume func()) {
 	return resume
 }
 
-// These locks survive any stall of a test. Their releases wait for the server after untilDoubt.
+// A lock with these options survives any stall in a test. If the server has not confirmed such a lock for the time
+// untilDoubt, its release waits for the server's confirmation.
 var enduring = []MutexOption{WithSessionTimeout(time.Hour), WithHealthCheckInterval(time.Hour)}
 
 const untilDoubt = 600 * time.Millisecond
@@ -89,7 +91,7 @@ func within(t *testing.T, limit time.Duration) context.Context {
 	return ctx
 }
 
-// begin starts one call, as together does.
+// begin starts call in a goroutine. expect waits for the call to return, and checks that its error is want.
 func begin(t *testing.T, call func() error) (expect func(want error)) {
 	return together(t, 1, func(int) error { return call() })
 }
@@ -140,7 +142,7 @@ func TestVerifyDoesNotTrustAnAnswerFromBeforeItsCall(t *testing.T) {
 	client := s.client(t)
 	mutex := lockMany(t, client, 1, enduring...)[0]
 	time.Sleep(untilDoubt)
-	client.core.mu.Lock() // no event can be delivered while this is locked
+	client.core.mu.Lock() // No event can be delivered while this mutex is locked.
 	asked := time.Now()
 	early := begin(t, func() error { return mutex.Verify(within(t, time.Hour)) })
 	eventually(t, "the server answers", func() bool {
@@ -227,7 +229,7 @@ func TestShutdownBeginsAllReleasesBeforeOneIsConfirmed(t *testing.T) {
 	shutdown(nil)
 }
 
-// frozenHolder holds the lock "frozen", and answers nobody until thaw.
+// frozenHolder makes a client that holds the lock "frozen", and answers no query until thaw is called.
 func frozenHolder(t *testing.T, s *server) (thaw func()) {
 	r := s.relay(t)
 	must(t, named(t, r.client(t), "frozen", enduring...).Lock(background))

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// Each counter is read and written in two steps. Two at the same time would lose an update.
+// Each goroutine reads a counter, sleeps, and writes it back, all under the counter's lock. If two goroutines held that
+// lock at once, an update would be lost.
 func TestNoUpdateIsLost(t *testing.T) {
 	const goroutines, locks, rounds = 200, 10, 5
 	client := start(t).client(t, WithPoolSize(32))
@@ -47,7 +48,7 @@ func TestNoUpdateIsLost(t *testing.T) {
 
 func threads(t *testing.T) int {
 	if runtime.GOOS == "darwin" {
-		// It prints a heading, and a line for each thread.
+		// ps prints a heading, and then one line for each thread.
 		list, err := exec.Command("ps", "-M", "-p", fmt.Sprint(os.Getpid())).Output()
 		must(t, err)
 		return strings.Count(string(list), "\n") - 1
@@ -84,7 +85,7 @@ func TestWaitingGoroutinesUseNoThreads(t *testing.T) {
 		name := holder.Name()
 		eventually(t, "all wait", func() bool { return s.members(t, name) == waiters/locks+1 })
 	}
-	// On a busy machine, Go starts some threads for short calls too, and keeps them.
+	// Allow some new threads: on a busy machine, Go starts threads even for short calls into C, and keeps them.
 	if now := threads(t); now > before+waiters/4 {
 		t.Errorf("%d threads before, %d with %d waiting goroutines", before, now, waiters)
 	}

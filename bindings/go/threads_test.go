@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// together starts count calls. The result waits for them, and checks that each has ended with want.
+// together runs call in count goroutines. expect waits for all of them, and checks that each has returned the error
+// want.
 func together(t *testing.T, count int, call func(int) error) (expect func(want error)) {
 	ends := make(chan error, count)
 	for i := 0; i < count; i++ {
@@ -80,7 +81,8 @@ func TestTheTimeoutsOfCallsThatTakeTurnsDoNotAddUp(t *testing.T) {
 	queries(ErrUnresponsive)
 }
 
-// stuck returns a constructor that fails after wait. It is generic, because a test cannot name the types of C.
+// stuck returns a constructor of lock objects that calls wait and then fails. It is generic, because a test file cannot
+// use cgo, and so cannot name the C types of the parameters.
 func stuck[K, O, L, E any, S ~int32](_ func(K, O, L, E) S, wait func()) func(K, O, L, E) S {
 	return func(K, O, L, E) S { wait(); return S(StatusInvalid) }
 }

@@ -1,4 +1,4 @@
-// The race detector would need new builds of the packages for certificates, which take a minute.
+// This file is left out under the race detector, for which Go would take a minute to rebuild the crypto packages.
 //go:build !race
 
 package portalock

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// The lock is released however the function ends, and whatever it did to the lock.
+// WithLock releases the lock however its function ends, and whatever the function has done to the Mutex.
 func TestTheFunctionOfWithLockMayDoAnything(t *testing.T) {
 	s := start(t)
 	client := s.client(t)
@@ -72,7 +72,7 @@ func TestTheFunctionOfWithLockMayDoAnything(t *testing.T) {
 	eventually(t, "all have left", func() bool { return s.members(t, "odd") == 0 })
 }
 
-// With a context that has already ended, the client does not join, even if the lock is free.
+// With a context that has already ended, the client does not subscribe to the lock's channel, even if the lock is free.
 func TestAnEndedContextPreventsTheAcquire(t *testing.T) {
 	s := start(t)
 	mutex := named(t, s.client(t), "before")
@@ -125,7 +125,8 @@ func TestGoroutinesCanCancelOnASharedMutex(t *testing.T) {
 	eventually(t, "all have left", func() bool { return s.members(t, "shared") == 0 })
 }
 
-// The runtime and profilers send signals to threads. These interrupt system calls of the library.
+// The Go runtime and profilers send signals to threads. The signals interrupt system calls of the C library, and that
+// must not make a lock fail.
 func TestSignalsDoNotDisturbLocks(t *testing.T) {
 	client := start(t).client(t)
 	signals := make(chan os.Signal, 1)
@@ -169,7 +170,8 @@ func TestSignalsDoNotDisturbLocks(t *testing.T) {
 func TestChildProcessesInheritNoConnection(t *testing.T) {
 	mutex := named(t, start(t).client(t), "inherited")
 	must(t, mutex.WithLock(background, func(context.Context) error {
-		// On macOS a socket has the type s, and ls can fail at its own descriptors.
+		// On macOS, ls shows a socket as a line that begins with s. Ignore the exit status, because ls can fail on the
+		// descriptors that it has opened itself.
 		list, err := exec.Command("ls", "-l", "/dev/fd/").Output()
 		if len(list) == 0 || regexp.MustCompile(`(?m)^s|socket:|eventfd`).Match(list) {
 			t.Error(string(list), err)

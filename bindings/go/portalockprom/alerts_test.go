@@ -16,10 +16,11 @@ import (
 
 var serverAttributes syscall.SysProcAttr
 
-// An alert of the manual: the metric, and the pattern for its outcome if it has one.
+// alert matches an alert rule in docs/metrics.md. It captures the name of the metric, and the pattern for the label
+// "outcome" if the rule has one.
 var alert = regexp.MustCompile(`(?m)^increase\((\w+)(?:\{outcome=~"(.*)"\})?\[\w+\]\) > 0$`)
 
-// firing returns for each alert whether one of its series has risen from 0.
+// firing returns for each alert rule whether it would fire, which it does if one of its time series has risen from 0.
 func firing(alerts [][]string, values map[string]float64) (fires []bool) {
 	for _, parts := range alerts {
 		series, sum := regexp.MustCompile("^"+parts[1]+" ?("+parts[2]+")$"), 0.0

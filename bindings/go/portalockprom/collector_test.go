@@ -10,7 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// gather returns the values by their name and the values of their labels. A histogram has its count.
+// gather returns the values of all metrics. A key is the metric's name followed by its label values. The value of a
+// histogram is its count, and further keys have its sum and its first and last bucket.
 func gather(t *testing.T, registry *prometheus.Registry) map[string]float64 {
 	families, err := registry.Gather()
 	if err != nil {
