@@ -44,8 +44,9 @@ func (m *Mutex) Lock(ctx context.Context) error {
 	return m.lock(ctx, C.PL_MODE_EXCLUSIVE)
 }
 
-// RLock acquires the lock together with other readers. Otherwise it is like [Mutex.Lock]. While a writer
-// waits, later readers wait behind it.
+// RLock acquires the lock together with other readers. Otherwise it is like [Mutex.Lock]. While a writer waits, later
+// readers wait behind it. Readers that use the same [Mutex] still exclude each other, so goroutines that want to read
+// together need a Mutex each.
 func (m *Mutex) RLock(ctx context.Context) error {
 	return m.lock(ctx, C.PL_MODE_SHARED)
 }

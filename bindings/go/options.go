@@ -82,9 +82,12 @@ func WithSharedConnection() ClientOption {
 }
 
 // WithKeepalive sets how long the other end of a TCP connection may be silent before the operating system ends the
-// connection: 4 s to 12 h, or 0 for the default of the system, which may be never. Without this option the time is
-// twice the sum of the lock's session timeout and grace. With a time below that sum, a holder can lose its lock without
-// getting the time of [WithGrace] to stop its work.
+// connection: 4 s to 12 h, or 0 for the system's own setting, which may be never. For a lock with a session timeout,
+// the default is twice the sum of that timeout and the grace. With a time below that sum, a holder can lose its lock
+// without getting the time of [WithGrace] to stop its work.
+//
+// For a lock without a session timeout, the default is normally one to two times the interval of
+// [WithHealthCheckInterval], or 20 s if that interval is 0.
 func WithKeepalive(d time.Duration) ClientOption {
 	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_keepalive(raw, milliseconds(d), e)

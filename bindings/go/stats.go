@@ -11,10 +11,11 @@ import (
 // Stats are the statistics of a Client at one moment, counted since [NewClient]. All values except Held, Waiting and
 // Stalled only rise. Later versions may add fields.
 type Stats struct {
-	// Each call that asks for a lock, a permit or a lock set counts in one of these fields when it ends. Acquires
-	// counts the calls that succeeded, and Locked those that found the lock busy and did not want to wait. Timeouts
-	// counts those that ended with [ErrTimeout] or at the deadline of their context. Cancelled counts those that their
-	// context or Close cancelled, and Failed those that ended for any other reason.
+	// Each call that asks for a lock, a permit or a lock set counts in one of these fields when it ends, with two
+	// exceptions that count nowhere: a call on a closed Mutex, and a call on a Semaphore that ends before the Mutex for
+	// its permit is made. Acquires counts the calls that succeeded, and Locked those that found the lock busy and did
+	// not want to wait. Timeouts counts those that ended with [ErrTimeout] or at the deadline of their context.
+	// Cancelled counts those that their context or Close cancelled, and Failed those that ended for any other reason.
 	Acquires, Locked, Timeouts, Cancelled, Failed uint64
 	// HandOvers counts acquires that had to wait, and that got the lock when the holder or waiter before them
 	// left.

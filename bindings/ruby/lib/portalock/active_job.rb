@@ -6,7 +6,10 @@ require_relative "jobs/job_run"
 require_relative "sidekiq" if defined?(Sidekiq::Worker)
 
 module Portalock
-  # Limits the concurrency of jobs of Active Job. This file adds it to all job classes.
+  # Limits the concurrency of jobs of Active Job. This file adds this module to all job classes.
+  #
+  # A job that its limit does not let run yet is usually *put off*: parked or enqueued again, to run later. Only jobs on
+  # Sidekiq are parked. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
   #
   # @example
   #   class ImportJob < ApplicationJob
@@ -30,7 +33,7 @@ module Portalock
       end
     end
 
-    # @return [Lock, nil] the lock or permit under which the job runs
+    # @return [Lock, nil] the lock that the job holds for its limit while it runs
     attr_reader :portalock
 
     # Lets a retry after an error keep the job's position among the parked jobs. +retry_on+ and continuations call this
@@ -58,7 +61,8 @@ module Portalock
       places = JobLimit.places(portalock_job_limits, self, arguments)
       JobRun.new(@portalock_execution, places).run do |lock|
         @portalock = lock
-        # Reload only under a limit of 1. With more places, other jobs write at any time, and a reload would not help.
+        # Reload only under a limit of 1. Under a higher limit, other jobs write at any time, and a reload would not
+        # help.
         @portalock_records&.reload(arguments) if places.any? { |place| place.to == 1 }
         @portalock_execution.under_lock(&work)
       end
@@ -112,9 +116,10 @@ module Portalock
     end
 
     # Records that Active Job enqueues the job again after this error, and decides whether the retry keeps the job's
-    # position among the parked jobs. A retry by +retry_on+ does: it comes after the release, when the next job has been
-    # chosen. A job that retries itself under its lock goes to the back, unless it is a continuation. With its old
-    # position it would be chosen next again, and starve the other jobs.
+    # position among the parked jobs. A retry by +retry_on+ keeps it, because that retry comes after the release, when
+    # the next job has been chosen. A job that retries itself under its lock goes to the back: with its old position it
+    # would be chosen next again, and starve the other jobs. Only a job that resumes through ActiveJob::Continuation
+    # keeps its position under the lock too.
     def retrying(error, options)
       @interrupted = defined?(::ActiveJob::Continuation) && error.is_a?(::ActiveJob::Continuation::Interrupt)
       return if @under_lock && !@interrupted && !resumes_with?(options)

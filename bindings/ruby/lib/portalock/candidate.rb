@@ -1,7 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # One round of {Recipes#campaign}: it waits for the election's lock, and then leads for one {Term}.
+  # One round of {Recipes#campaign}: it waits for the election's lock, and then leads for one {Term}, which lasts while
+  # it holds that lock.
   # @api private
   class Candidate
     # @return [Object] the result of the block

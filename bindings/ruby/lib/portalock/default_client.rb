@@ -10,9 +10,13 @@ module Portalock
     attr_accessor :lock_options
     # @return [#instrumenter, nil] where to report waits, holds and losses. In Rails, ActiveSupport::Notifications
     attr_accessor :notifications
-    # Subclasses of a listed class count too, so Object stands for all middleware. A worker reads this when it starts.
-    # @return [Array<Class, String>] the server middleware of Sidekiq whose +yield+ returns normally when a job is
-    #   parked or enqueued again. In all other middleware, only the +ensure+ clauses run then
+    # The Sidekiq server middleware that has to see a normal return when a limit sends a job back to run later. Such a
+    # job leaves all other middleware with a +throw+, so that it counts neither as a success nor as a failure. There,
+    # only the +ensure+ clauses run, and not the code after +yield+.
+    #
+    # Subclasses of a class in this list count too, so Object stands for all middleware. A worker reads the list when it
+    # starts.
+    # @return [Array<Class, String>] the classes, or their names
     attr_accessor :returning_middleware
     attr_writer :url
 
@@ -108,7 +112,7 @@ module Portalock
     # @return [Logger, nil] the logger that the program has set
     def logger = Log.logger
 
-    # Sends the log of all clients to a logger. nil turns the log off. The library produces only the messages that the
+    # Sends the log of all clients to a logger. nil turns the log off. The C library produces only the messages that the
     # logger's level accepts at this moment, so set the logger again after you have lowered its level.
     #
     # Without a logger, warnings go to standard error, once for each kind. The variable PORTALOCK_LOG changes that:
@@ -119,8 +123,8 @@ module Portalock
 
     private
 
-    # The default client may first be used after Process.daemon has changed the working directory. So relative paths of
-    # its files are also tried in the earlier directory.
+    # The default client may first be used after Process.daemon has changed the working directory. So the relative paths
+    # of its password file and TLS files are also tried in the earlier directory.
     def new_client
       options = @configuration.client_options
       url = (EnvironmentUrl.under_run(options) unless @configuration.url_set?) || @configuration.url
@@ -131,8 +135,8 @@ module Portalock
     def new_lock(name, permits, options)
       return client.semaphore(name, permits, **options).permit if permits
 
-      # A shortcut: most callers pass no option but +timeout+, and {Client#lock} would spend a tenth of the whole
-      # +synchronize+ on finding that out.
+      # A shortcut: most callers pass no option but +timeout+, and {Client#lock} would spend a tenth of the time of a
+      # whole +synchronize+ on checking its other options.
       timeout = options.delete(:timeout) { :default }
       options.empty? ? Lock.new(client, name, nil, timeout) : client.lock(name, timeout:, **options)
     end

@@ -22,17 +22,19 @@ module Portalock
       @mutex = Mutex.new
       @turn = nil
       @queue = []
-      # The threads and fibers that must not mistake the present hold for their own. The value is :lost for one whose
-      # hold was lost and followed by another, until it calls +release+. It is :passed for any other that has competed
-      # for the object. This is created on demand, because most lock objects serve only one thread.
+      # The threads and fibers that must not mistake the present hold for their own. The value is :lost for one that has
+      # lost its hold, and whose lock object another turn has taken since. It stays so until that thread or fiber calls
+      # +release+, or has the object again. It is :passed for any other that has competed for the object. This is
+      # created on demand, because most lock objects serve only one thread.
       @former = nil
       # The turns whose hold was lost, and whose +release+ is still to come. It may come from another thread, to which
       # the owner has handed the lock, and it must not end a newer hold.
       @owed = []
-      # The latest turn whose +release+ may have been mistaken for the missing release of an earlier, lost turn of the
-      # same owner.
+      # The latest turn that may be left without a release. While it held the lock, a +release+ came from another
+      # thread, and was counted for a turn in @owed. But both turns have the same owner, so the release may have been
+      # meant for this one.
       @doubted = nil
-      # The library's number for the latest hold that was lost, and was still unreleased when the next turn began.
+      # The C library's number for the latest hold that was lost, and was still unreleased when the next turn began.
       @lost_hold = 0
     end
 
@@ -78,7 +80,8 @@ module Portalock
       wake
     end
 
-    # @return [Turn] the unreleased turn of this owner, which is marked as having a {Hold} from now on
+    # @return [Turn] the unreleased turn of this owner, for which the caller is about to make a {Hold}. The turn records
+    #   that
     # @raise [Lost, NotHeld]
     def turn_of(owner)
       turn = @turn
@@ -112,11 +115,11 @@ module Portalock
     end
 
     # @return [Boolean] whether the lock has +hold_at_most+, and a block of another thread runs under it. That block may
-    #   have begun because the caller's block exceeded the limit
+    #   have begun because the caller's block exceeded its time limit
     def overtaken_by_block? = !@limit.nil? && foreign_block?
 
-    # With +hold_at_most+, records the time if the present hold has ended without a release. The grace before the next
-    # thread may take over counts from that time, at the earliest.
+    # With +hold_at_most+, records the time if the present hold has ended without a release. The owner then has the
+    # lock's +grace+ to stop its work before the next thread may take over, counted from that time at the earliest.
     def note_end
       turn = @turn
       turn.ended! if @limit && turn&.unreleased? && !@inbox.holding?
@@ -166,14 +169,16 @@ module Portalock
     end
 
     # Returns whether this owner still uses the lock object, so that another acquire would be nested. A turn whose
-    # release may have been mistaken for an earlier one (@doubted) does not count: its owner may rightly believe that it
-    # has released. That owner's next acquire does not raise Active, but waits for +hold_at_most+ to end the hold.
+    # release may have been counted for an earlier, lost turn (@doubted) does not count: its owner may rightly believe
+    # that it has released. That owner's next acquire does not raise Active, but waits for +hold_at_most+ to end the
+    # hold.
     def using?(owner)
       turn = @turn
       turn&.of?(owner) && busy? && turn.equal?(@turn) && !turn.equal?(@doubted)
     end
 
-    # Checks the states in the order in which an acquire passes through them. In another order, an acquire that advances
+    # Returns whether the lock object is in use. Checks in the order in which an acquire advances: it waits for the C
+    # library's answer, its caller takes the grant, and the lock is held. In another order, an acquire that advances
     # between two checks could be missed.
     def busy?
       @inbox.expecting? || @turn&.running? || @inbox.holding?
@@ -224,8 +229,9 @@ module Portalock
       @limit&.overtake(lost)
       @lost_hold = Native.pl_lock_latest_hold(@inbox.handle.pointer_or_null)
       former[lost.owner] = :lost
-      # Asking the library also makes a permit or a lock set notice that one of its inner locks is lost. Until it has
-      # noticed that, it would refuse the next acquire.
+      # +loss_unreleased?+ has to run in every case, because its call of pl_hold_verify has a side effect. A semaphore's
+      # permit or a lock set consists of several ordinary locks. The call makes the C library notice that one of those
+      # is lost, and until then it would refuse the next acquire of this object.
       return unless @inbox.loss_unreleased?
 
       # Expect a late +release+ for the lost turn, unless a block or a {Hold} will release exactly that turn. Nor is one
@@ -268,8 +274,8 @@ module Portalock
       ended || (@turn&.released! if @inbox.releaser.pending?)
     end
 
-    # Returns whether a release that has failed still ends the turn. After a loss, only the owner's own release does,
-    # because the owner has to learn of the loss too.
+    # Returns whether a release that has failed still ends the turn. After a loss, only the owner's own release does. If
+    # another thread's release ended the turn, the owner would never get the {Lost} error.
     def ends_turn?(owner, failure) = failure.is_a?(Lost) ? @turn&.of?(owner) : !failure.is_a?(NotHeld)
 
     def reporting_loss?

@@ -84,12 +84,13 @@ module Portalock
 
     def latest? = Native.pl_lock_latest_hold(@inbox.handle.pointer_or_null) == @number
 
-    # Returns the answer that the library gave for the lock object, or nil if a later acquire has begun. The answer
-    # could then be about the later hold.
+    # Returns +answer+, which the C library gave for the lock object as a whole. Returns nil instead if a later acquire
+    # has begun, because the answer could then be about the later hold.
     def own(answer) = (answer if latest?)
 
-    # Returns the answer to the program's question whether this hold lasts. As in {Inbox#tell}, a negative answer ends
-    # an election's {Term}. The term is read before +latest?+ is checked, so it cannot belong to a later hold.
+    # Returns +answer+, which tells the program whether this hold lasts. If the hold belongs to an election, a negative
+    # answer also ends the leader's {Term}, because the program may now stop leading. The term is read before +latest?+
+    # is checked, so it cannot belong to a later hold.
     def tell(answer)
       term = @inbox.term
       term.over! if term && !answer && latest?

@@ -6,7 +6,7 @@ require_relative "jobs/job_place"
 
 module Portalock
   # Says how many jobs with the same key may run at a time, and what the other jobs do. Both Active Job and plain
-  # Sidekiq jobs use this class.
+  # Sidekiq jobs use this class. A limit of N has N *places*, and each running job holds one.
   class JobLimit
     CONFLICTS = %i[enqueue wait discard].freeze
     OVERRUNS = %i[retry accept interrupt].freeze
@@ -35,7 +35,7 @@ module Portalock
 
     # Returns the {JobPlace} that the job needs under each limit. Limits without a group get different lock names, or a
     # limit for account 7 would share its lock with a limit for user 7. The last such limit uses the name of the class,
-    # and the earlier ones append their number to it.
+    # and the earlier ones append their position to it: #1, #2 and so on.
     # @api private
     def self.places(limits, job, arguments)
       earlier = limits.reject(&:group)[...-1]
@@ -52,8 +52,8 @@ module Portalock
     # @param on_conflict [Symbol] +:enqueue+ the job again, +:wait+ in its thread, or +:discard+ it
     # @param on_overrun [Symbol] for a job that exceeds +hold_at_most+: +:retry+ it after its end, +:accept+ it as done
     #   if it finishes, or +:interrupt+ it with {Overrun} and retry it
-    # @param delay [Numeric] the seconds until a job is due that is enqueued again rather than parked. Up to 25 % are
-    #   added at random
+    # @param delay [Numeric] after how many seconds a job that is enqueued again is due. Up to 25 % are added at random.
+    #   On Sidekiq, a job normally waits only until a place is free for it, whatever the delay
     # @param reload [Boolean] false not to reload the records among an Active Job's arguments once the job has its
     #   place. One limit with false turns the reload off, whatever the job's other limits say
     # @param options [Hash] those of {Client#lock}. After the +timeout+, a job that waits is enqueued again

@@ -9,8 +9,8 @@ module Portalock
   module Log
     # The index of each level is its number in the C library.
     LEVELS = %i[off error warn info debug].freeze
-    # Raised in the log thread to wake it when the last client has ended. This is an exception because the finalizer of
-    # a client can call Thread#raise, but cannot lock a mutex.
+    # Raised in the log thread to wake it when the last client has ended. A condition variable would not do: the
+    # finalizer of a client cannot lock a mutex, but it can call Thread#raise.
     class Wake < StandardError; end
     private_constant :LEVELS, :Wake
 

@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Keeps the arguments for the C handle of a {Lock} that consists of several inner locks: a semaphore's permit, a job's
-  # place, or a lock set. A forked child uses them again to make a handle of its own.
+  # Keeps the arguments for the C handle of a {Lock} that consists of several ordinary locks: a semaphore's permit, a
+  # lock set, or one of the N *places* of a job limit of N. A forked child uses them again to make a handle of its own.
   # @api private
   class Maker
     MODES = { shared: Native::MODE_SHARED, exclusive: Native::MODE_EXCLUSIVE }.freeze
@@ -17,8 +17,8 @@ module Portalock
 
         name = Arguments.text(name, "the name")
         new([name], :pl_semaphore_new, name, permits) do |client, timeout|
-          # A holder that has set more permits may occupy a slot beyond this semaphore's range. Such a slot does not
-          # count.
+          # A *slot* is the number of a permit. A holder that has set more permits may occupy a slot beyond this
+          # semaphore's range. That takes none of this semaphore's permits, so it does not count.
           client.permits(name, timeout:).holders.count { |holder| holder.slot < permits } + take > permits
         end
       end
@@ -44,7 +44,7 @@ module Portalock
 
       private
 
-      # The library checks the length too, but only after all names are copied, which takes long for many huge names.
+      # The C library checks the length too, but only after all names are copied, which takes long for many huge names.
       def name_in_set(name)
         name = Arguments.text(name, "a name")
         raise Invalid, "the lock name is longer than #{MAX_NAME_BYTES} bytes" if name.bytesize > MAX_NAME_BYTES
@@ -77,7 +77,8 @@ module Portalock
     # @return [String]
     def name = @names.min || ""
 
-    # @return [Boolean] whether the present holders would keep this permit, place or set from being acquired
+    # @return [Boolean] for a permit or a place, whether too few are free for an acquire. For a set, whether any of its
+    #   locks is held, in either mode
     def locked?(client, timeout) = @locked.call(client, timeout)
 
     # @return [FFI::Pointer]
@@ -88,7 +89,8 @@ module Portalock
     private
 
     # Lets only one thread at a time build a permit or a set, which takes long. That thread runs without the GVL, and
-    # the others sleep. Otherwise the thread that reports losses would have to wait behind all of them.
+    # the others sleep. Otherwise the thread that reports losses would have to compete with all of them, and could
+    # report too late.
     def in_turn(&)
       BUILDING.synchronize(&)
     rescue ThreadError

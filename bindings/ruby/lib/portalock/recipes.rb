@@ -1,24 +1,26 @@
 # frozen_string_literal: true
 
 module Portalock
-  # A lock that has a holder or a waiter. +holder+ is the {Holder} that has held it longest, or nil. +holders+ and
-  # +waiters+ are numbers, and +silent+ counts the members that do not answer, which may hold the lock.
+  # One entry of {Recipes#list}: a lock that has a holder or a waiter. +holder+ is the {Holder} that has held it
+  # longest, or nil. +holders+ and +waiters+ are numbers, and +silent+ counts the connections that are subscribed to the
+  # lock but do not answer. Each of those may be a holder or a waiter.
   #
-  # For a semaphore, +permits+ is its number of permits, and +holders+ counts the permits in use. For the inner locks of
-  # a semaphore, +part_of+ is the semaphore's name. Otherwise +permits+ and +part_of+ are nil.
+  # For a semaphore, +permits+ is its number of permits, and +holders+ counts the permits in use. A semaphore is built
+  # from ordinary locks, which are listed too. For these, +part_of+ is the semaphore's name. Otherwise +permits+ and
+  # +part_of+ are nil.
   LockInUse = Struct.new(:name, :holder, :holders, :waiters, :silent, :permits, :part_of, keyword_init: true)
 
   # The result of {Recipes#listing}. +locks+ is an array of {LockInUse}.
   Listing = Struct.new(:locks, :truncated, keyword_init: true) do
     # @return [Boolean] whether the search was cut short, because a database has more than about 100,000 keys. The list
-    #   can then miss locks that have no connected holder, and are taken only by a period or a reservation. A pattern
-    #   without wildcards needs no search
+    #   can then miss locks that have no connected holder, and are kept only by a key on the server, as +hold_at_least+
+    #   and +reconnect+ store it. A pattern without wildcards needs no search
     def truncated? = truncated
   end
 
   # The holders and waiters of a semaphore. +total+ is the number of permits that the holders have set, or the greatest
-  # number if they differ. It is nil if there is no holder. +holders+ are in the order of their slots, and +waiters+ in
-  # the order of the queue. Both are arrays of {Holder}.
+  # number if they differ. It is nil if there is no holder. +holders+ are in the order of their slots (the numbers of
+  # their permits), and +waiters+ in the order of the queue. Both are arrays of {Holder}.
   Permits = Struct.new(:total, :holders, :waiters, keyword_init: true)
 
   # The methods of a {Client} for semaphores, lock sets and elections, and for listing and evicting locks. +options+ are
@@ -84,8 +86,8 @@ module Portalock
     # Yields the holder of a lock, at first and within a second of each change, until the block breaks or raises.
     #
     # @yieldparam leader [Holder, nil] nil if nobody leads, or if there is an error
-    # @yieldparam error [Error, nil] why the leader is not known: {Unclear} if members do not answer, or why the server
-    #   cannot be used. The method keeps watching after such an error
+    # @yieldparam error [Error, nil] why the leader is not known: {Unclear} if holders or waiters do not answer, or why
+    #   the server cannot be used. The method keeps watching after such an error
     # @raise [Error] for an error that a retry cannot fix, or if the client is closed
     def watch_leader(name)
       name = Arguments.text(name, "the name")
@@ -118,14 +120,14 @@ module Portalock
     end
 
     # Ends the holds of a lock. Each holder is told of a loss, gets its +grace+ to stop before the next grant, and keeps
-    # its other locks. Members that do not answer are disconnected.
+    # its other locks. Holders and waiters that do not answer are disconnected.
     #
     # @param timeout [Numeric] how long holders have to confirm, in seconds
     # @return [Integer] how many holds have ended
     # @raise [Denied] the user may not end connections
     # @raise [Unsupported] the holder is Python's portalocker
     # @raise [Unclear] a holder has not confirmed
-    # @raise [Invalid] the name belongs to a semaphore. The message names the slots that can be evicted
+    # @raise [Invalid] the name belongs to a semaphore. The message names the locks of its permits, which can be evicted
     def evict(name, timeout: 5)
       arguments = [pointer, Arguments.text(name, "the name"), Arguments.milliseconds(timeout)]
       Native.aside { Native.fetch(:pl_evict, :uint32, *arguments) }

@@ -22,7 +22,8 @@ module Portalock
 
       def pools
         handler = ::ActiveRecord::Base.connection_handler
-        # Rails 7.1 has replaced +connection_pool_list+ with +each_connection_pool+.
+        # Prefer +each_connection_pool+, which covers all database roles. In Rails 7.1, +connection_pool_list+ without a
+        # role can print a deprecation warning.
         handler.respond_to?(:each_connection_pool) ? handler.each_connection_pool : handler.connection_pool_list
       end
 

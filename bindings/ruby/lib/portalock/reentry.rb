@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Corrects what the error for a busy lock says about reentrancy. The library knows that this process holds a lock, but
-  # only the gem knows which Ruby thread holds it.
+  # Corrects what the error for a busy lock says about reentrancy. The C library knows that this process holds a lock,
+  # but only the gem knows which Ruby thread holds it.
   # @api private
   module Reentry
     POSSIBLE = /; [^;]*locks are not reentrant/
@@ -10,7 +10,7 @@ module Portalock
     private_constant :POSSIBLE, :CERTAIN
 
     class << self
-      # @param inbox [Inbox] the inbox of the lock whose acquire has failed
+      # @param inbox [Inbox] the state of the lock object whose acquire has failed
       # @return [Error] the error with a corrected message, or unchanged if the client does not know which thread holds
       def explain(error, inbox)
         message = error.message
@@ -26,8 +26,9 @@ module Portalock
 
       private
 
-      # Returns the threads and fibers that hold one of this lock's names. If a thread holds this very lock object, it
-      # alone is returned: it is the reason for the error, whoever else holds the names.
+      # Returns the threads and fibers of this client that hold a lock with the name that the failed acquire wanted, or
+      # with one of the names of a lock set. An entry is nil if the thread is unknown. If a thread holds the very same
+      # lock object, only that thread is returned: the acquire has then failed behind it, without asking the server.
       def holders(inbox)
         names = inbox.names
         held = inbox.holding? ? [inbox] : inbox.pump.inboxes.select { _1.holding? && _1.names.intersect?(names) }

@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # One release of a lock. If the library has to wait for the server, the result comes later as an event, and the caller
-  # waits for it here. Thread-safe.
+  # One release of a lock. If the C library has to wait for the server, the result comes later as an event, and the
+  # caller waits for it here. Thread-safe.
   # @api private
   class Release
     # The byte in which the library writes whether an event will follow. A Ruby variable that is set after the C call
@@ -36,8 +36,8 @@ module Portalock
       wake
     end
 
-    # Sleeps until {#wake} is called. Once that has happened, each further pause lasts only RECHECK, so the caller
-    # polls.
+    # Sleeps until {#wake} is called. A wake without a result means that the event thread may no longer deliver one. So
+    # each further pause lasts only RECHECK, and the caller polls for the event itself.
     def pause
       return sleep(RECHECK) if @woken
 

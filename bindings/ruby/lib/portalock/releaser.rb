@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Starts the releases of one lock object, and waits for their results. The library decides whether a release has to
+  # Starts the releases of one lock object, and waits for their results. The C library decides whether a release has to
   # wait for the server. If so, the result is an event, which the client's event thread (the {Pump}) delivers. {Gate}
   # lets one caller at a time start a release, but a signal handler can interrupt that caller.
   # @api private
@@ -52,7 +52,7 @@ module Portalock
     # @return [Boolean] whether a release has not ended yet. The library would refuse an acquire meanwhile
     def pending? = @latest ? awaits_event?(@latest) : false
 
-    # Like {#pending?}, but never fetches events itself.
+    # Like {#pending?}, which fetches the events itself if the event thread has ended. This method never does.
     def expecting? = !@handle.gone? && @latest&.pending?
 
     # Receives the event with the result of the pending release.
@@ -61,7 +61,7 @@ module Portalock
       finish(@latest, failure)
     end
 
-    # If the failure is a {Lost}, records in it whether this hold has reached its time limit. Code that rescues the
+    # If the failure is a {Lost}, records in it whether this hold has reached its +hold_at_most+. Code that rescues the
     # error cannot ask the library itself, because the lock may be closed by then.
     # @return [Error, nil] the same failure
     def note_limit(failure, hold)
@@ -85,8 +85,8 @@ module Portalock
       failure = Native.begin_release(function, arguments, release.place)
       return release if release.deferred?
 
-      # No event follows, so keep the object for the next release. Allocating its memory takes longer than most
-      # releases.
+      # No event follows, so keep the {Release} object for the next release. Allocating its memory takes longer than
+      # most releases.
       @latest = nil
       @spare = release
       failure && note_limit(failure, hold)

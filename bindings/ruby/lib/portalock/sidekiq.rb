@@ -9,8 +9,11 @@ require_relative "jobs/parking"
 require_relative "jobs/reparking"
 
 module Portalock
-  # Limits the concurrency of plain jobs of Sidekiq. This file adds it to all job classes, and adds the middleware to
-  # the server.
+  # Limits the concurrency of plain jobs of Sidekiq. This file adds this module to all job classes, and adds the
+  # middleware to the server.
+  #
+  # A job that its limit does not let run yet is usually *put off*: parked or enqueued again, to run later. A *parked*
+  # job waits in Sidekiq's schedule until its limit lets it run.
   #
   # @example
   #   class ImportJob
@@ -20,7 +23,7 @@ module Portalock
   module SidekiqLimit
     # The instance methods of a job class that has a limit.
     module Job
-      # @return [Lock, nil] the lock or permit under which the job runs
+      # @return [Lock, nil] the lock that the job holds for its limit while it runs
       attr_accessor :portalock
 
       # Yields under the limits of the job, unless it is put off or discarded.
@@ -92,8 +95,8 @@ module Portalock
       @queue = queue
       @arguments = arguments
       @delivery = Delivery.of(job)&.claim
-      # A postponed job is stored as it was fetched, as Sidekiq stores its retries. Middleware may have decrypted the
-      # arguments since, and will decrypt them again at the next fetch.
+      # A job that is put off is stored as it was fetched, as Sidekiq stores its retries. Middleware may have decrypted
+      # the arguments since, and will decrypt them again at the next fetch.
       @fetched = @delivery&.payload || payload
     end
 
@@ -113,8 +116,9 @@ module Portalock
 
     def interrupted?(error) = Parking.interruption?(error)
 
-    # Only a job from a queue keeps its id when it is resumed. A job of +perform_inline+ has no +enqueued_at+. Sidekiq
-    # resumes the job that called it, which then makes a job with a new id.
+    # Only a job from a queue keeps its id when it is resumed. A job of +perform_inline+ has no +enqueued_at+. After a
+    # shutdown, Sidekiq resumes the outer job that has called +perform_inline+, and that call then makes a job with a
+    # new id.
     def keeps_id? = @payload&.key?("enqueued_at")
 
     def wraps?(job_id) = @payload["args"].first.then { |data| data.is_a?(Hash) && data["job_id"] == job_id }
@@ -128,7 +132,8 @@ module Portalock
       return ::Sidekiq::Client.push(payload.merge("at" => due)) if tested?
 
       # Write straight to the schedule, as Sidekiq does for a retry, so that client middleware runs only when the job is
-      # due. If it ran now, it would take the job for a child of itself, and add it to its batch again.
+      # due. If that middleware ran now, it would take the job for a new one that the running job has enqueued, and add
+      # it to the same batch again.
       ::Sidekiq.redis { |redis| redis.zadd("schedule", due.to_s, ::Sidekiq.dump_json(payload)) }
       true
     end
@@ -146,7 +151,7 @@ module Portalock
   end
 
   # The server middleware that applies the limits of {SidekiqLimit}. It also gives the limits of Active Job access to
-  # the Sidekiq job, so that they can park it.
+  # the Sidekiq job, so that they can park it: keep it in Sidekiq's schedule until it may run.
   class SidekiqMiddleware
     def call(job, payload, queue, &block)
       before = SidekiqExecution.current

@@ -1,7 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # The time for which a candidate leads. {Recipes#campaign} yields it. Thread-safe.
+  # The time for which a candidate leads an election, by holding the election's lock. {Recipes#campaign} yields it.
+  # Thread-safe.
   class Term
     # @return [Lock] the lock of the election, which all terms of a campaign share
     attr_reader :lock
@@ -17,8 +18,9 @@ module Portalock
       @over = false
     end
 
-    # @return [Boolean] whether this leader has lost the election's lock. It then has the lock's +grace+ to stop its
-    #   work
+    # @return [Boolean] whether the term has ended, because the election's lock was lost or released. A term also ends
+    #   if the process has stalled for so long that the lock was found not to be held, even if the hold then goes on.
+    #   After a loss, the leader has the lock's +grace+ to stop its work
     def over?
       @over = true unless @lock.held?
       @over
@@ -45,9 +47,9 @@ module Portalock
     # @api private
     def wake = @mutex.synchronize { @ended.broadcast }
 
-    # Ends the term, because the program was told that the lock is not held. If the process was only paused, the hold
-    # may still go on, but the program may have stopped leading, so the term stays over. A signal handler may call this,
-    # so it locks no mutex.
+    # Ends the term, because the program was told that the lock is not held. If the process has only stalled, the server
+    # may confirm the hold again. But the program may have stopped leading by then, so the term stays over. A signal
+    # handler may call this, so it locks no mutex.
     # @api private
     def over!
       @over = true

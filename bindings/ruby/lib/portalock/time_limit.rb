@@ -3,8 +3,9 @@
 module Portalock
   # Applies +hold_at_most+ among the threads that share a lock object. Each use of the object is a *turn* (see {Turn}).
   # This class decides when the next thread may *overtake* a turn, that is, take the object although that turn has not
-  # released. It also remembers which threads were overtaken. The library cannot enforce that wait, because it grants a
-  # shared lock or a free permit at once.
+  # released. It also remembers which threads were overtaken. The next thread has to wait for the lock's +grace+ first,
+  # in which the overtaken thread can stop its work. The C library cannot enforce that wait, because it grants a shared
+  # lock or a semaphore's free permit at once.
   # @api private
   class TimeLimit
     # The library's default for +grace+, in seconds.

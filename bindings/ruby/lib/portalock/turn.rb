@@ -66,7 +66,8 @@ module Portalock
       @period_waived = true
     end
 
-    # @return [Boolean] whether the release at the end of the block gives the period of +hold_at_least+ back
+    # @return [Boolean] whether the release at the end of the block also cancels the rest of +hold_at_least+, which
+    #   would otherwise keep others out after the release
     def returns_period? = @used ? @period_waived : true
 
     def ended!
@@ -79,7 +80,7 @@ module Portalock
 
     # Waits until the block returns true. Calls it after each {#wake}, and every +interval+ seconds.
     # @param timeout [Integer] milliseconds, or Native::WAIT_FOREVER
-    # @return [Integer] what is left of the timeout, but never 0: to the library, 0 would mean a single attempt
+    # @return [Integer] what is left of the timeout, but never 0: to the C library, 0 would mean a single attempt
     # @raise [Timeout, Cancelled]
     def await(timeout, interval)
       deadline = timeout.negative? ? Float::INFINITY : now + (timeout / 1000.0)

@@ -4,10 +4,12 @@ require_relative "job_key"
 require_relative "parking_script"
 
 module Portalock
-  # The size and age of the parked Sidekiq jobs of a queue or of a key. +Sidekiq::Queue+ does not count parked jobs.
-  # Reading a backlog needs only Sidekiq's Redis, and the cost does not depend on the number of jobs.
+  # The size and age of the parked Sidekiq jobs of a queue, or of one +key+ of a limit. A *parked* job waits in
+  # Sidekiq's schedule until its limit lets it run. So +Sidekiq::Queue+ does not count it. Reading a backlog needs only
+  # Sidekiq's Redis, and the cost does not depend on the number of jobs.
   class Backlog
-    # @return [Integer] the number of parked jobs. A job that was deleted can still count for five minutes
+    # @return [Integer] the number of parked jobs. A job that was deleted from Sidekiq's schedule can still count for
+    #   five minutes, until a worker next goes through the parked jobs
     attr_reader :size
     # @return [Float] the seconds since the oldest job was enqueued, or 0
     attr_reader :latency

@@ -6,13 +6,13 @@ require_relative "thread_locals"
 
 module Portalock
   # The first server middleware of a worker. Other middleware treats a normal return as the success of its job, and an
-  # exception as a failure. A postponed job (one that is parked or enqueued again) is neither, so it leaves the other
-  # middleware with a +throw+, which this class catches. The classes in {Configuration#returning_middleware} see a
-  # normal return instead.
+  # exception as a failure. A *postponed* job is one that a limit has sent back to Sidekiq's schedule, to run later.
+  # That is neither a success nor a failure, so the job leaves the other middleware with a +throw+, which this class
+  # catches. The classes in {Configuration#returning_middleware} see a normal return instead.
   # @api private
   class ChainExit
     # Follows a class of {Configuration#returning_middleware} in the chain. It catches the throw of a postponed job, so
-    # that this class sees a normal return.
+    # that the listed class sees a normal return.
     class Catch
       def call(job, _payload, _queue, &)
         delivery = Delivery.of(job)
@@ -27,8 +27,8 @@ module Portalock
     end
 
     class << self
-      # Puts this class first in each server middleware chain, so it has to run after the application has added its own
-      # middleware. From Sidekiq 7 on, each capsule has a chain of its own.
+      # Puts this class first in each server middleware chain. To stay first, it has to be installed after the
+      # application has added its own middleware. From Sidekiq 7 on, each capsule has a chain of its own.
       def install(config)
         capsules = config.respond_to?(:capsules) ? config.capsules.values : []
         [config, *capsules].each { |owner| owner.server_middleware { |chain| prepare(chain) } }

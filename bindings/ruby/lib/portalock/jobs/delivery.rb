@@ -3,7 +3,9 @@
 require_relative "opaque"
 
 module Portalock
-  # A Sidekiq job as a worker has fetched it. Lets a postponed job leave the server middleware with a +throw+.
+  # A Sidekiq job as a worker has fetched it. Lets a postponed job leave the server middleware with a +throw+, so that
+  # no middleware takes it for a success or a failure. A *postponed* job is one that a limit has sent back to Sidekiq's
+  # schedule, to run later.
   # @api private
   class Delivery
     include Opaque
@@ -33,13 +35,13 @@ module Portalock
       job.instance_variable_set(:@portalock_delivery, self)
     end
 
-    # Records that the job has reached {SidekiqMiddleware}. If a formerly parked job never gets that far, {ChainExit}
-    # has to let the next parked job run.
+    # Records that the job has reached {SidekiqMiddleware}. If a job was chosen to run next under its limit and never
+    # gets that far, {ChainExit} has to choose another of the waiting jobs.
     def claim = tap { @claimed = true }
 
     def claimed? = @claimed
 
-    # Records that the job is parked or enqueued again, and throws to leave the middleware, unless +unwinds+ is false.
+    # Records that the job is postponed, and throws to leave the middleware, unless +unwinds+ is false.
     def postpone
       @unwound = @unwinds
       unwind

@@ -27,8 +27,9 @@ module Portalock
 
       private
 
-      # Returns the top-level words of a key. Keyword arguments arrive as a hash at the end of an array. The pairs of
-      # that hash need no brackets to keep the key unique.
+      # Returns the *words* of a key: the texts of its top-level parts, which {text} joins with commas. Keyword
+      # arguments arrive as a hash at the end of an array. Its names and values become words too, without the brackets
+      # that a nested hash gets.
       def outer(key)
         return pairs(key) if key.is_a?(Hash)
         return [word(key)] unless key.is_a?(Array)

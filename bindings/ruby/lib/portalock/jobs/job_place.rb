@@ -3,7 +3,9 @@
 require "securerandom"
 
 module Portalock
-  # The place that one job needs under one {JobLimit}. All jobs with the same lock name compete for +to+ places.
+  # The place that one job needs under one {JobLimit}. A limit of N has N *places*, and each running job holds one. All
+  # jobs with the same lock name compete for +to+ places. A *period* is the time for which +hold_at_least+ keeps a place
+  # taken, even after its job has ended.
   # @api private
   class JobPlace
     # For how many seconds a job that does not wait for a place tries to reach the lock server. After that the job is
@@ -22,8 +24,8 @@ module Portalock
       @limit = limit
       @name = name
       @to = to
-      # The server enforces the period of +hold_at_least+ after the release, so +linger+ is not needed. A released lock
-      # that kept its connection until the end of the period would look like a running job.
+      # Turn +linger+ off. It keeps a released lock subscribed until its period ends, which would look like a running
+      # job. The server enforces the period without it.
       @options = { linger: false, **Portalock.configuration.lock_options, **limit.options, **options }
     end
 
@@ -40,7 +42,8 @@ module Portalock
     #   jobs, a period only limits their rate
     def once_per_period? = discards? && period.positive?
 
-    # @return [Boolean] whether an interrupted job keeps the rest of its period. See {KeptPeriod}
+    # @return [Boolean] whether the rest of the period still keeps other jobs out after a shutdown has interrupted the
+    #   job. See {KeptPeriod}
     def keeps_period? = once_per_period? && to == 1 && !shared?
 
     # @return [Numeric, nil] after how many seconds the job in this place has to be interrupted; nil for never
@@ -58,18 +61,19 @@ module Portalock
     end
 
     # @return [Array<Holder>] the holders of all places with this name
-    # @raise [Error] the server or a member of the lock does not answer
+    # @raise [Error] the server, a holder or a waiter does not answer
     def probe(client, seconds) = Holder.of_places(client.pointer, name, to, seconds)
 
-    # @return [Array<Holder>] like {#probe}, but empty if the server or a member of the lock does not answer
+    # @return [Array<Holder>] like {#probe}, but empty if the server, a holder or a waiter does not answer
     def holders(client)
       probe(client, 1)
     rescue Error
       []
     end
 
-    # Like {#holders}, but tries up to 25 more times until a period shows. A job that has ended still answers as a
-    # holder until the server has stored its period.
+    # Like {#holders}, but gives a job that has just ended time to finish its release. Such a job still looks like a
+    # running one until the server has stored its period. So if the limit has a period, this asks up to 25 more times,
+    # until no holder is left or one is marked +period_only+: a period without a running job.
     def lasting_holders(client)
       25.times do
         found = holders(client)

@@ -22,7 +22,8 @@ module Portalock
       collect(serialized, arguments) if Records.loaded?
     end
 
-    # Reloads the looked-up records that are still among these arguments, except records with unsaved changes.
+    # Reloads the looked-up records that are still among these arguments, so that the job sees what the lock's previous
+    # holder has written. Skips records that are frozen or have unsaved changes, with a warning.
     def reload(arguments)
       (arguments.is_a?(Hash) ? arguments.keys : arguments.each_index).each do |key|
         part = arguments[key]

@@ -7,8 +7,11 @@ require_relative "kept_period"
 require_relative "overrun"
 
 module Portalock
-  # One execution of a job with limits. The job either gets a place under each limit and runs, or is put off until
-  # later, or is discarded.
+  # One execution of a job with limits. The job either gets a place under each limit and runs, or is *put off* (parked
+  # or enqueued again, to run later), or is discarded.
+  #
+  # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
+  # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
   #
   # The +job+ is an {ActiveJobExecution} or a {SidekiqExecution}. It has the methods +id+, +title+, +put_off+,
   # +exit_unfinished+, +discarded+ and +parking+, and answers these questions:
@@ -37,8 +40,8 @@ module Portalock
     # The place is free, but the period of an interrupted job still keeps other jobs out. See {KeptPeriod}.
     class KeptConflict < Conflict; end
 
-    # For how many seconds a parked job that was chosen to run next waits for its place. The job before it makes that
-    # choice before its release, so the place may still be taken.
+    # For how many seconds a parked job that was chosen to run next waits for its place. The place's previous holder
+    # makes that choice before its release, so the place may still be taken.
     CALLED_WAIT = 0.5
     private_constant :Conflict, :KeptConflict, :CALLED_WAIT
 
@@ -106,8 +109,8 @@ module Portalock
       end
     end
 
-    # Gives the place's period back if the job has not run, or if a job that runs once per period was interrupted. The
-    # job would otherwise have to wait for the end of its own period.
+    # Lets the release end the place's period early if the job has not run, or if a job that runs once per period was
+    # interrupted. When the job comes back, it would otherwise have to wait for the end of its own period.
     def settle_period(place, lock, error)
       if error.is_a?(Conflict)
         lock.waive_period
@@ -180,8 +183,9 @@ module Portalock
 
     def await_server(place, error) = @job.awaited? ? raise(error) : put_off(place, error)
 
-    # Handles a job that meets the period of an interrupted job: a new job is discarded, and a retried or resumed job is
-    # put off. It is not parked: the place itself is free, so a parked job would be chosen to run again at once.
+    # Handles a job that is kept out by the period of another, interrupted job (see {KeptPeriod}): a new job is
+    # discarded, and a retried or resumed job is put off. It is not parked: the place itself is free, so a parked job
+    # would be chosen to run again at once.
     def give_way(place, error)
       return discard(error) unless @job.started_before?
 
@@ -219,8 +223,8 @@ module Portalock
         return true
       end
 
-      # The job could not be enqueued again, so it waits in this thread. The queue is often on the same server as the
-      # locks, and if that server is down, this process has the only copy of the job.
+      # The job could not be enqueued again, so it waits in this thread. Raising an error could lose the job: the queue
+      # is often on the same server as the locks, and if that server is down, this process has the only copy.
       sleep(@job.at_once? && @tested ? [seconds, 0.05].min : seconds)
       false
     end

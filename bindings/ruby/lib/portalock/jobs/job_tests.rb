@@ -17,7 +17,7 @@ module Portalock
         @parallel = true
       end
 
-      # The gem parallel_tests sets TEST_ENV_NUMBER.
+      # Detects both Rails's parallel tests and the gem parallel_tests, which sets TEST_ENV_NUMBER.
       # @return [Boolean] whether other processes run tests too. They have databases of their own, so the same record id
       #   in a job's key means another record there
       def parallel? = @parallel || (ENV.key?("TEST_ENV_NUMBER") && named?)

@@ -1,10 +1,13 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Keeps the rest of an interrupted job's period of +hold_at_least+. A period keeps every job out of its lock, even the
-  # job that began it, which then could not resume. So an interrupted job gives its period back, and stores the rest at
-  # a second lock, <tt>NAME-interrupted</tt>, which keeps only the other jobs out. A job uses the second lock only while
-  # it holds the first, so no other job can start in between.
+  # Keeps the rest of the period of a job that a shutdown has interrupted. A limit of N has N *places*, and each running
+  # job holds one. A *period* is the time for which +hold_at_least+ keeps a place taken, even after its job has ended.
+  #
+  # A period keeps every job out of its lock, even the job that began it, which then could not resume. So an interrupted
+  # job ends its period early, and stores the rest as a period of a second lock, <tt>NAME-interrupted</tt>, which keeps
+  # only the other jobs out. A job uses the second lock only while it holds the first, so no other job can start in
+  # between.
   # @api private
   class KeptPeriod
     # @param place [JobPlace] the place that the job has just been granted
@@ -31,7 +34,7 @@ module Portalock
     end
 
     # Removes the job's own period from the second lock when the job resumes. The job now has a new period at the first
-    # lock, and an operator who evicts the new period expects the next job to run.
+    # lock. An operator who evicts that one expects the next job to run, which the old period would prevent.
     def remove
       @client.evict(second_place.name) if @is_own
     rescue Error => e

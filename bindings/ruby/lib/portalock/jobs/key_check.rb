@@ -22,7 +22,7 @@ module Portalock
       attr_reader :checked
     end
 
-    # @param places [Array<JobPlace>] the places that were computed from these arguments
+    # @param places [Array<JobPlace>] the job's limits with the lock names that these arguments gave
     def initialize(job, arguments, places)
       @job = job
       @arguments = Delivery.copy(arguments) unless checked?

@@ -6,8 +6,9 @@ module Portalock
   # Raised in a job that exceeds its +hold_at_most+ with <tt>on_overrun: :interrupt</tt>. It is not a StandardError, so
   # that a <tt>rescue => e</tt> in the job cannot catch it and go on without the lock. The job then fails with {Lost}.
   class Overrun < Exception # rubocop:disable Lint/InheritException
-    # The message by which the C libraries of 0.6.0 and 0.7.0 report the time limit. Only the message can tell there:
-    # they lack pl_hold_reached_limit, and their reason +:evicted+ also stands for an operator's eviction.
+    # The message by which versions 0.6.0 and 0.7.0 of the C library report that a hold has reached +hold_at_most+. With
+    # them, only the message tells this loss from others: they lack pl_hold_reached_limit, and their reason +:evicted+
+    # also stands for an operator's eviction.
     LOSS = /\Athe lock was lost: the hold has reached its limit of \d+ ms \(hold_at_most\)/
     private_constant :LOSS
 

@@ -7,9 +7,14 @@ require_relative "running_jobs"
 module Portalock
   # Parks one Sidekiq job while its places are taken, and keeps it in order with the other parked jobs.
   #
-  # The parked jobs of one lock name form a *line*, and each has a *turn*: its sequence number. To *call* a parked job
-  # is to choose it to run next, which moves it back into its Sidekiq queue. Lines decide only the order, and the locks
-  # enforce the limit. So a job goes on without its lines when they cannot be used.
+  # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
+  # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
+  # The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a parked job is to
+  # choose it to run next, which moves it back into its Sidekiq queue. To *review* a line is to check whether one of its
+  # jobs can run.
+  #
+  # Lines decide only the order, and the locks enforce the limit. So a job goes on without its lines when they cannot be
+  # used.
   # @api private
   class Parking
     # The payload field that marks a job which has moved from the line of one of its limits to that of another.
@@ -51,12 +56,13 @@ module Portalock
       @standings = {}
       @called_for = @narrowest = @heir = nil
       # The name of the line in which the job was parked before. {#arrive} clears this if the job still needs a place of
-      # that line. Otherwise {#leave_former_line} has to tell the line.
+      # that line. Otherwise {#leave_former_line} has to tell the line not to wait for this job.
       @former = payload[ParkingLine::LINE]&.first
     end
 
-    # Registers the job with the lines of its places, and parks it if other jobs have waited longer for one of them.
-    # Returns whether the job is parked.
+    # Registers a job that a worker has just fetched with the line of each of its limits, before the job tries to take a
+    # place. Parks the job if others come before it in a line whose limit has <tt>on_conflict: :enqueue</tt>. Returns
+    # whether the job is parked.
     def arrive(places)
       @narrowest = places.min_by(&:to)
       @former = nil if places.any? { |place| place.name == @former }
@@ -74,7 +80,7 @@ module Portalock
     def started_before? = @payload.key?(STARTED) || @payload.key?("retry_count")
 
     # Parks the job after it has failed to get this place, and returns whether it is parked. If the failure is an outage
-    # and not a busy lock, only a job that was called from a line is parked.
+    # and not a busy lock, only a job that was called from a line is parked, so that it keeps its turn.
     def park(place, error) = error.is_a?(Busy) || @called_for ? enter(place) : false
 
     # Leaves the line that has called this job, and lets that line call the next parked job instead.
@@ -106,8 +112,9 @@ module Portalock
       interrupted ? keep_places(places) : call_next(places, now - (began || now))
     end
 
-    # Stores the job's turn on the server when the worker begins to shut down. After Sidekiq has interrupted the job it
-    # would be too late: another worker can fetch the job before this worker learns of the interruption.
+    # Stores the job's turn in Sidekiq's Redis when the worker begins to shut down, so that the job keeps its turn if it
+    # is interrupted and fetched again. After Sidekiq has interrupted the job it would be too late: another worker can
+    # fetch the job before this worker learns of the interruption.
     def keep_turn = @turn && safely { ParkingLine.new("").keep_turn(@turn, jid) }
 
     # Active Job retries or resumes a job by pushing a new Sidekiq job. This announces that new job, the *heir*, so that
@@ -118,7 +125,8 @@ module Portalock
     end
 
     # Gives this job's turn to a payload that is about to be pushed, if that is the retry or continuation that
-    # {#expect_heir} has announced. The id of Active Job may be encrypted in the payload, so this compares the classes.
+    # {#expect_heir} has announced. Recognizes that payload by its job class, because Active Job's job id may be
+    # encrypted in it.
     # @return [Boolean] whether the payload has to be parked instead of pushed
     def bequeath(payload)
       return false unless @heir && payload["wrapped"].to_s == @payload["wrapped"]
@@ -140,8 +148,8 @@ module Portalock
     def ask_lines(places)
       places.each do |place|
         @turn, @standings[place], has_run = line(place).arrive(@turn, jid)
-        # Note in the payload that the job has run before. The server remembers that for only a day, and a job can be
-        # parked for longer.
+        # Note in the payload that the job has run before. The key that {#keep_turn} stores shows that for only a day,
+        # and a job can be parked for longer.
         @payload[STARTED] = true if has_run
       end
       @called_for = @standings.key("called") || @standings.key("rechecked")
@@ -183,7 +191,8 @@ module Portalock
       loop do
         # Ask each line twice, because the older job can move from one line to another between two questions.
         older = (places * 2).to_h { |place| [line(place).older(@turn), place] }
-        # Report that this job is still alive. Otherwise the line would presume its worker dead, and call the next job.
+        # Register with the line again, to show that this job is still alive. Otherwise the line would presume its
+        # worker dead, and call the next job.
         line(@called_for).arrive(@turn, jid)
         return enter(older["parked"]) if older["parked"]
         return false unless older["called"]
@@ -196,8 +205,9 @@ module Portalock
     def enter(place)
       moves = @called_for && @called_for != place
       safely { store(place, moved: moves) }.tap do |parked|
-        # Parking the job in the line that called it has ended that call. The line may have called the job again since,
-        # and +quit+ must not end the new call.
+        # If the job is parked again in the line that had called it, clear @called_for, so that +quit+ below does
+        # nothing. That line has stopped waiting for the job already. It may even have called the job a second time by
+        # now, and +quit+ would make it forget that.
         @called_for = nil if parked && !moves
         # A job that moves to another line calls the next job of its old line, but only at its first move. Otherwise
         # jobs with two limits could push each other from one line to the other without end.
@@ -208,8 +218,8 @@ module Portalock
     def store(place, moved: false)
       # The place may have become free since the job tried to get it, so the line may need a review at once.
       if line(place).park(moved ? @payload.merge(MOVED => true) : @payload, @turn)
-        # A period occupies a place without a running job, so lines with periods can arise faster than the one thread of
-        # {ParkingWatch} can review them. The job's own thread reviews such a line.
+        # A period keeps a place taken without occupying a worker's thread, so new lines with periods can arise faster
+        # than the one thread of {ParkingWatch} can review them. So the job's own thread reviews such a line.
         place.period.positive? ? ParkingWatch.look_at(line(place)) : ParkingWatch.wake
       end
       true

@@ -4,9 +4,12 @@ require "securerandom"
 require_relative "parking_script"
 
 module Portalock
-  # A *line*: the Sidekiq jobs that are parked because they wait for a place of the same lock name. Each job has a
-  # *turn*, its sequence number. To *call* a job is to choose it to run next, and to *review* a line is to check whether
-  # a job can be called. The rules are in the Lua files of the folder +parking+.
+  # One line of parked Sidekiq jobs. The rules are in the Lua files of the folder +parking+.
+  #
+  # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
+  # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
+  # The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a parked job is to
+  # choose it to run next. To *review* a line is to check whether one of its jobs can run.
   # @api private
   class ParkingLine
     # The payload fields of a parked job: its sequence number, which is unique across all lines; its line's name and
@@ -19,8 +22,8 @@ module Portalock
     QUICK = 0.1
     private_constant :QUICK
 
-    # Takes the lines that are due, so that no other worker handles them at the same time. A line is *resting* while
-    # periods of +hold_at_least+ occupy all its places, and no job runs in them.
+    # Takes the lines whose next review or check is due, so that no other worker handles them at the same time. A line
+    # is *resting* while periods occupy all its places, and no job runs in them.
     # @return [Array] the lines to review, the resting lines whose periods have to be checked, and the seconds until the
     #   next review, if one is planned
     def self.due
@@ -46,7 +49,8 @@ module Portalock
     def arrive(turn, jid) = run("arrive", turn, jid:).then { |drawn, standing, ran| [drawn.to_i, standing, ran == 1] }
 
     # @return [String] "parked" if a job with an earlier turn is parked in this line, "called" if such a job was called
-    #   into the same Sidekiq queue, or else ""
+    #   into the same Sidekiq queue, or else "". Parked jobs of a *stuck* queue, in which a called job has failed to
+    #   start in time, do not count
     def older(turn) = run("older", turn)
 
     # @return [Hash] the payload with the fields of a job that is parked in this line, except for its turn
@@ -81,8 +85,8 @@ module Portalock
     # Records that Sidekiq has put an interrupted job back into its queue, so that no parked job overtakes it.
     def interrupt(turn, jid) = run("interrupt", turn, jid:)
 
-    # Postpones the parked jobs in Sidekiq's schedule when that is due, and stops waiting for called jobs that were lost
-    # with their workers.
+    # Begins a review: moves the jobs' times in Sidekiq's schedule forward before they come due, and stops waiting for
+    # called jobs that were lost with their workers.
     # @return [Array] the names of the queues in which called jobs do not start. If another job could be called, the
     #   number of places and the line's version follow. The array is empty if the line has no jobs left
     def review(uptime) = run("review", uptime: (uptime * 1000).round)
@@ -94,7 +98,8 @@ module Portalock
       run("settle", version:, free:, first_end: first_end && (first_end * 1000).ceil, rests:)
     end
 
-    # Plans a review at once for a line whose places were all occupied by periods, because one of those may be gone.
+    # Plans a review at once for a line whose places were all occupied by periods, because an operator may have ended
+    # one of the periods.
     def wake = run("wake")
 
     def run(step, turn = nil, **request)

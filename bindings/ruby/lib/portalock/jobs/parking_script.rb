@@ -4,7 +4,8 @@ require "digest"
 require "json"
 
 module Portalock
-  # Runs the Lua script in the folder +parking+ on Sidekiq's own Redis, and passes it every key that it touches.
+  # Runs the Lua script in the folder +parking+ on Sidekiq's own Redis, and passes it every key that it touches. The
+  # script keeps the parked jobs in order. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
   # @api private
   module ParkingScript
     PARTS = %w[request agenda schedule queue line job_steps watch_steps backlog_steps].freeze
@@ -37,7 +38,7 @@ module Portalock
       private
 
       # Returns the script's keys by their roles. The keys without +parked+ in their names must keep those names:
-      # workers of 0.4.0 use them too, and may run beside this worker.
+      # workers with version 0.4.0 of the gem use them too, and may run beside this worker.
       def roles(name, jid)
         {
           schedule: "schedule", lines: LINES, queues: QUEUES, resting: "portalock:parked:resting",

@@ -5,10 +5,16 @@ require_relative "unserved_queues"
 require_relative "vacancy"
 
 module Portalock
-  # The background thread that keeps parked jobs moving. Normally a job that ends *calls* the next job, that is, chooses
-  # it to run next. Nobody does so if a worker was killed, a period is over, or the limit was raised. So this thread
-  # *reviews* each *line* (the parked jobs of one lock name): it counts the free places, and calls jobs for them. Each
-  # worker process has one such thread, and the threads share the lines among them.
+  # The background thread that keeps parked jobs moving. Normally a job that ends calls the next job. Nobody does so if
+  # a worker was killed, a period is over, or the limit was raised. So this thread reviews each line: it counts the free
+  # places, and calls jobs for them. Each worker process has one such thread, and the threads share the lines among
+  # them.
+  #
+  # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
+  # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
+  # The parked jobs of one lock name form a *line*. To *call* a parked job is to choose it to run next. To *review* a
+  # line is to check whether one of its jobs can run. A *silent* holder has a place, but does not answer, as when its
+  # host has crashed.
   # @api private
   module ParkingWatch
     # The longest sleep, in seconds, before the thread asks again which lines are due: BUSY while jobs are parked, and
@@ -44,8 +50,8 @@ module Portalock
       end
 
       # Reviews a line in the calling thread.
-      # @return [String, nil] the line's version if a holder does not answer, or else nil. Only the background thread
-      #   goes on to deal with such a holder
+      # @return [String, nil] the line's version for {ParkingLine#settle} if a holder is silent, or else nil. Only the
+      #   background thread goes on to deal with such a holder
       def look_at(line) = safely { review(line) }
 
       private
@@ -55,7 +61,8 @@ module Portalock
         loop { rest(safely { attend }&.clamp(0, BUSY) || IDLE) }
       end
 
-      # Handles all lines that are due. Returns the seconds until the next line is due, or nil if there are no lines.
+      # Handles all lines whose next review or check is due. Returns the seconds until the next line is due, or nil if
+      # there are no lines.
       def attend
         loop do
           lines, resting, wait = ParkingLine.due
@@ -66,9 +73,9 @@ module Portalock
         end
       end
 
-      # Reviews these lines. Only a job that tries to take a place can get rid of a holder that does not answer, and
-      # that job occupies a worker's thread. So at most two lines with silent holders call a job: the line that is due
-      # in {SilentLines}, and one other at random.
+      # Reviews these lines. Counting the free places never disconnects a silent holder. Only an attempt to take its
+      # place does, so a job has to be called for that, and it occupies a worker's thread. So at most two lines with
+      # silent holders call a job: the line to which {SilentLines} says to return now, and one other at random.
       def round(lines)
         again = @silent.claim
         silent = look_at_all(again ? [ParkingLine.new(again), *lines].uniq(&:name) : lines)
@@ -87,7 +94,8 @@ module Portalock
         lines.zip([look_at(lines.first), *others.map(&:value)]).to_h.compact
       end
 
-      # Plans a review if periods no longer occupy all places of this line. An operator may have evicted a period.
+      # Plans a review if periods no longer occupy all places of this line. An operator may have ended a period early
+      # with <tt>portalock evict</tt>.
       def check(line)
         found = count(line.name, line.places)
         line.wake if found && !found[:rests]
@@ -109,9 +117,9 @@ module Portalock
         version
       end
 
-      # Asks the lock server how many places are free. Returns nil while that server fails. The parked jobs of all lines
-      # still have to be postponed in Sidekiq's schedule then. So after a failure this asks nothing for a while, and the
-      # thread spends at most half of its time waiting for that server.
+      # Asks the lock server how many places are free. Returns nil while that server fails. The thread then still has to
+      # keep the parked jobs of all lines from coming due in Sidekiq's schedule. So after a failure this asks nothing
+      # for a while, and the thread spends at most half of its time waiting for that server.
       def count(name, places)
         return if now < @probes_from
 

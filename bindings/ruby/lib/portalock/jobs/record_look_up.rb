@@ -36,7 +36,7 @@ module Portalock
     # associations. A plain reload would do neither.
     def look_up(id)
       return ::GlobalID::Locator.locate(id) if own_locator?(id)
-      # Before Rails 7, +reload+ is unscoped, and calls the model's +find+.
+      # Before Rails 7, +reload+ is unscoped, and calls the model's +find+, so a plain reload is enough.
       return @record.reload unless @record.respond_to?(:_find_record, true)
 
       own_find?(id.model_class) ? find_again(id) : reload_unscoped

@@ -3,17 +3,21 @@
 require_relative "parking_line"
 
 module Portalock
-  # The client middleware of a worker, which parks a job again when Sidekiq tries to enqueue it. A parked job comes due
-  # in Sidekiq's schedule if no worker has postponed it, or if the gem's keys were lost. Sidekiq would put the job
-  # behind all others in its queue, and would lose it if the server is full. This middleware also parks an iterable or
-  # continuable job that a shutdown has interrupted.
+  # The client middleware of a worker, which keeps Sidekiq from enqueuing a parked job.
+  #
+  # A *parked* job waits in Sidekiq's schedule until its limit lets it run. Workers keep moving its time there forward,
+  # so it comes due only if no worker has run for a while, or if the gem's keys were lost. Sidekiq would then put the
+  # job behind all others in its queue, and would lose it if the server is full. So this middleware parks the job again.
+  #
+  # It also parks an iterable or continuable job that a shutdown has interrupted, so that the job keeps its position
+  # among the waiting jobs.
   # @api private
   class Reparking
     def call(_job_class, payload, _queue, _pool)
       return false if parked?(payload) && park(payload)
 
-      # A retry of Active Job is a new Sidekiq job. The other client middleware has to see it before it is parked, for
-      # example to encrypt it.
+      # Active Job resumes an interrupted job by pushing a new Sidekiq job. Yield before parking that job, because the
+      # other client middleware has to see it, for example to encrypt it.
       parking = SidekiqExecution.current&.parking
       pushed = yield
       parking && parked_as_heir?(parking, pushed) ? false : pushed

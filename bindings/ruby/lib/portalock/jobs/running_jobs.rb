@@ -1,7 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # The jobs with limits that run in this worker, which a shutdown may interrupt.
+  # The jobs with limits that run in this worker, which a shutdown may interrupt. A *parked* job waits in Sidekiq's
+  # schedule until its limit lets it run.
   # @api private
   module RunningJobs
     @mutex = Mutex.new

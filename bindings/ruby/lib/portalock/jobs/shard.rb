@@ -35,8 +35,9 @@ module Portalock
       @model.connection_handler.retrieve_connection_pool(@model.connection_specification_name, role:, shard:)
     end
 
-    # Returns the class on which to switch the shard, so that the same models switch as when the application did it.
-    # Switching all models could fail: a record's callbacks may read a database that lacks this shard.
+    # Returns the class on which to switch the shard, so that the switch covers the same models as the application's own
+    # switch did: all of them, or only those of this model's database. Switching all models could fail: a record's
+    # callbacks may read a database that lacks this shard.
     def switched_class
       return ::ActiveRecord::Base if @is_of_all_models
 

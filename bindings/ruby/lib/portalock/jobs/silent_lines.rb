@@ -1,10 +1,13 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Remembers the *lines* (the parked jobs of one lock name) that have sent a job to try for a place whose holder does
-  # not answer. That first attempt only records the silence. A later attempt on the same name ends the holder's
+  # Remembers the lines that have sent a job to try for a place whose holder does not answer. That first attempt only
+  # records on the lock server since when the holder is silent. A later attempt on the same lock name ends the holder's
   # connection, which frees all places held on it. So {ParkingWatch} returns to these lines soon, without waiting until
   # it has been through all the others.
+  #
+  # A limit of N has N *places*, and each running job holds one. A *parked* job waits in Sidekiq's schedule until its
+  # limit lets it run. The parked jobs of one lock name form a *line*.
   # @api private
   class SilentLines
     # After how many seconds {ParkingWatch} returns to a line whose holder does not answer.
@@ -24,7 +27,8 @@ module Portalock
 
     def delete(name) = @mutex.synchronize { @due_at.delete(name) }
 
-    # @return [String, nil] the name of the first line that is due. It is due again after RETURN_AFTER
+    # @return [String, nil] the name of the first line whose time to return has come. Its next time is then RETURN_AFTER
+    #   seconds from now
     def claim = @mutex.synchronize { @due_at.find { |_, at| at <= now } }&.first&.tap { |name| add(name) }
 
     private

@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Warns of parked jobs whose queue no worker serves. Parked jobs hardly show in the queue's length, so nobody would
-  # notice them otherwise.
+  # Warns of parked jobs whose queue no worker serves. A *parked* job waits in Sidekiq's schedule until its limit lets
+  # it run. So it does not show in the queue's length, and nobody would notice it otherwise.
   # @api private
   module UnservedQueues
     # The seconds between two checks of one queue.

@@ -1,7 +1,9 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Works out from the holders of a lock name's places how many places are free, and when to count them again.
+  # Works out from the holders of a lock name's places how many places are free, and when to count them again. A limit
+  # of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps a place
+  # taken, even after its job has ended.
   # @api private
   module Vacancy
     # A place counts as free if its period ends within this many seconds. The next job waits for the rest of the period
@@ -9,8 +11,8 @@ module Portalock
     SOON = 0.025
     # The fewest seconds between two counts of the same places, even if their periods end in quick succession.
     RECOUNT = 0.05
-    # For how many seconds a job that has ended may still answer as a holder. So a period that has ended less than this
-    # long ago is a reason to count again soon.
+    # For how many seconds a job that has ended may still answer as a holder. So if a holder's period has ended less
+    # than this long ago, its place may be about to become free, and is counted again soon.
     RELEASE = 0.2
     private_constant :RECOUNT, :RELEASE
 

@@ -1,8 +1,12 @@
--- Plans when a worker has to review each *line* (the parked jobs of one lock name), to see whether one of its jobs can
--- run. A line is *resting* while no job runs in its places, and periods of `hold_at_least` occupy all of them.
+-- Plans when a worker has to review each line of parked jobs.
+--
+-- A *parked* job waits in Sidekiq's schedule until its limit lets it run. The parked jobs of one lock name form a
+-- *line*. To *review* a line is to check whether one of its jobs can run. A limit of N has N *places*, and each running
+-- job holds one. A *period* is the time for which `hold_at_least` keeps a place taken, even after its job has ended. A
+-- line is *resting* while periods occupy all its places, and no job runs in them.
 
 -- The milliseconds between two checks that periods still occupy all places of a resting line. An operator may have
--- evicted a period.
+-- ended a period early with `portalock evict`.
 local CHECK_EVERY = 55000
 
 local function look_by(at, line)
@@ -16,8 +20,8 @@ local function next_in_cycle(interval, line)
   return now + interval - (now + tonumber(redis.sha1hex(line):sub(1, 7), 16)) % interval
 end
 
--- Takes up to `most` lines that are due from the sorted set `key`, for the calling worker. The lines stay in the set
--- with a later time, so another worker takes them over if the calling worker dies.
+-- Returns up to `most` lines that are due in the sorted set `key`, and gives them a later time there. So other workers
+-- leave these lines to the worker that has asked, but take them over if it dies.
 local function claim(key, most, next_time)
   local due = redis.call('zrangebyscore', key, '-inf', digits(now), 'limit', 0, most)
   for _, line in ipairs(due) do redis.call('zadd', key, digits(next_time(line)), line) end

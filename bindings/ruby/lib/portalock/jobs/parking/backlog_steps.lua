@@ -1,6 +1,9 @@
--- The steps of this file reply with the number of parked jobs, and the milliseconds that the first of them has waited.
--- They first forget deleted jobs at the front. If those are more than BATCH, the reply is empty, and the caller asks
--- again.
+-- The steps that measure the parked jobs of one Sidekiq queue, or of one line. A *parked* job waits in Sidekiq's
+-- schedule until its limit lets it run. The parked jobs of one lock name form a *line*.
+--
+-- Each step replies with the number of those jobs, and the milliseconds that the oldest has waited. An operator may
+-- have deleted the oldest jobs from the schedule, so the step first drops their entries until it finds a job that still
+-- exists. If it has to drop BATCH or more, the reply is empty, and Backlog in backlog.rb asks again.
 
 local function backlog(size, since) return {size, math.max(now - (since or now), 0)} end
 

@@ -1,5 +1,8 @@
--- The steps that a worker runs for one job. The job's *line* is the parked jobs of its lock name, and its *turn* is the
--- sequence number that orders them. To *call* a parked job is to choose it to run next.
+-- The steps that a worker runs for one job.
+--
+-- A limit of N has N *places*, and each running job holds one. A *parked* job waits in Sidekiq's schedule until its
+-- limit lets it run. The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a
+-- parked job is to choose it to run next. To *review* a line is to check whether one of its jobs can run.
 
 -- For how many milliseconds the server keeps a *receipt*: the id of a request that has parked a job. A client repeats a
 -- request that got no reply, and the receipt keeps the job from being parked twice.
@@ -9,8 +12,9 @@ local TURN_STAYS = 86400
 
 local function draw_turn()
   local turn = redis.call('incr', keys.turns)
-  -- The counter is new, or it was lost while parked jobs still have its numbers. Starting from the clock keeps new
-  -- turns above those. A turn has to fit into 14 digits, because 0.4.0 cannot write more.
+  -- A result of 1 means that the counter is new, or was lost while parked jobs still have its numbers. Starting from
+  -- the clock keeps new turns above those. A turn has to fit into 14 digits, because version 0.4.0 of the gem shares
+  -- the counter, and cannot write more.
   if turn == 1 then turn = redis.call('incrby', keys.turns, digits(now * 10)) end
   return digits(turn)
 end
@@ -37,7 +41,8 @@ function steps.arrive()
 end
 
 -- Tells whether this line has a job with an earlier turn than the request's. Returns 'parked' if such a job is parked,
--- 'called' if it was called into the same Sidekiq queue, or else ''.
+-- 'called' if it was called into the same Sidekiq queue, or else ''. Parked jobs of a *stuck* queue, in which a called
+-- job has failed to start in time, do not count.
 function steps.older()
   local _, stuck = count_calls()
   if is_earlier(first_turn(stuck), request.turn) then return 'parked' end
@@ -51,7 +56,8 @@ end
 function steps.park()
   if redis.call('zscore', keys.receipts, request.receipt) then return 1 end
   redis.call('zremrangebyscore', keys.receipts, '-inf', digits(now - RECEIPTS_STAY))
-  -- If the Redis user may not run PEXPIRE, the script has to fail here, before it has parked the job.
+  -- This early PEXPIRE only tests the permission. If the Redis user may not run the command, the script has to fail
+  -- here, and not at the second PEXPIRE, when it has parked the job.
   redis.call('pexpire', keys.receipts, RECEIPTS_STAY)
   local queue, turn = queues[request.queue], request.turn
   -- Sidekiq may deliver a job twice. If a parked copy has this turn already, the second copy needs a new turn.
@@ -91,7 +97,7 @@ function steps.keep_turn()
 end
 
 -- Sidekiq has put an interrupted job back into its queue. Record the job as called, so that no parked job overtakes it.
--- If another worker has parked the job already, or the line does not exist, run the step `call` instead.
+-- If another worker has parked the job already, or the line does not exist, call the line's next job instead.
 function steps.interrupt()
   steps.keep_turn()
   if not state.places or find(queues[request.queue], request.turn) then return steps.call() end

@@ -1,29 +1,35 @@
--- The state of one *line*: the parked jobs of one lock name. Each job has a *turn*, the sequence number that orders the
--- line. A *call* chooses a parked job to run next, and lasts until that job starts.
+-- The state of one line of parked jobs.
+--
+-- A limit of N has N *places*, and each running job holds one. A *parked* job waits in Sidekiq's schedule until its
+-- limit lets it run. The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a
+-- parked job is to choose it to run next. The *call* moves the job to its Sidekiq queue, and lasts until the job
+-- starts. To *review* a line is to check whether one of its jobs can run.
 
 -- If a called job has not started after this many milliseconds, its Sidekiq queue counts as *stuck*: probably no worker
 -- serves it. The line then calls only jobs of other queues.
 local STUCK_AFTER = 5000
--- The milliseconds between two renewals of a line's jobs. A renewal postpones each job in Sidekiq's schedule, so that
--- it does not come due while it is parked.
+-- The milliseconds between two renewals of a line's jobs. A renewal moves each job's time in Sidekiq's schedule
+-- forward, so that Sidekiq does not enqueue the job while it is parked.
 local RENEW_EVERY = 300000
 
 local state = read_hash(keys.state)
 local places = tonumber(request.places or state.places or 1)
 
--- The called jobs that have not started yet, by their turns. `at` is when the job was called, or when it arrived at a
--- worker. If `is_seen` is false, `at` is when a review found that the job had left its Sidekiq queue.
+-- The called jobs that have not started yet, by their turns. Normally `is_seen` is true, and `at` is when the job was
+-- called, or when a worker last reported that it has the job. `is_seen` becomes false when `review_calls` in
+-- watch_steps.lua no longer finds the job in its Sidekiq queue, and `at` is then the time of that search. The worker
+-- that has fetched the job may have died, so the call ends unless that worker reports the job soon.
 local calls = {}
 for turn, text in pairs(read_hash(keys.called)) do
   local at, seen, queue = text:match('^(%d+) (%d+) (.*)')
   calls[turn] = {at = tonumber(at), is_seen = seen ~= '0', queue = queue}
 end
 
--- Jobs that a worker of 0.4.0 has parked, each followed by its turn.
+-- Jobs that version 0.4.0 of the gem has parked under its own keys, each followed by its turn.
 local old_jobs = redis.call('zrange', keys.old_jobs, 0, BATCH - 1, 'withscores')
 
--- The script needs the keys of every Sidekiq queue in which this line has jobs, but the caller cannot know those queues
--- in advance. If some are missing, reply with their names, and the caller repeats the request with their keys.
+-- The script needs the keys of every Sidekiq queue in which this line has jobs, but the worker cannot know those queues
+-- in advance. If some are missing, reply with their names, and the worker repeats the request with their keys.
 local undeclared = {}
 local function need(queue)
   if queue and not queues[queue] then undeclared[#undeclared + 1] = queue end
@@ -39,8 +45,8 @@ local function set(field, value)
   if value then redis.call('hset', keys.state, field, value) else redis.call('hdel', keys.state, field) end
 end
 
--- Records a change of the line, and plans a review by `look_at` at the latest. The new version makes `steps.settle`
--- ignore a count of free places that a worker began before this change.
+-- Records a change of the line, and plans a review by `look_at` at the latest. A worker may be counting the line's free
+-- places at this moment. The new version tells `steps.settle` that this count is stale.
 local function changed(look_at)
   set('version', digits((state.version or 0) + 1))
   look_by(look_at, name)
@@ -112,8 +118,8 @@ local function call_up_to(most)
   changed(now)
 end
 
--- Take over a batch of the jobs that a worker of 0.4.0 has parked. Both releases draw turns from one counter, so the
--- order is right as soon as the earliest of those jobs are taken over.
+-- Take over a batch of the jobs that version 0.4.0 of the gem has parked. Both versions draw turns from one counter, so
+-- the order is right as soon as the earliest of those jobs are taken over.
 if #old_jobs > 0 then
   set('places', state.places or redis.call('hget', keys.old_state, 'places') or '1')
   places = tonumber(request.places or state.places)

@@ -1,7 +1,9 @@
--- Moves *called* jobs, which are the parked jobs chosen to run next, into their Sidekiq queue. A called job is *ready*
--- while it stays in the schedule and waits for room near the front of that queue. Because the script changes only the
--- front, the cost depends neither on the length of the queue nor on the number of *lines* (the parked jobs of one lock
--- name).
+-- Moves called jobs into their Sidekiq queue, near its *front*: the end from which workers fetch. Because the script
+-- changes only the front, the cost depends neither on the length of the queue nor on the number of lines.
+--
+-- A *parked* job waits in Sidekiq's schedule until its limit lets it run. The parked jobs of one lock name form a
+-- *line*. To *call* a parked job is to choose it to run next. A called job is *ready* while it stays in the schedule
+-- and waits for room near the front.
 
 -- A called job is inserted among this many jobs at the front of its Sidekiq queue.
 local FRONT = 32

@@ -1,5 +1,8 @@
--- The files of this folder form one script. Each run performs one step for one *line*: the jobs that are parked because
--- they wait for a place of the same lock name. `docs/internals/parking.md` describes the keys and the rules.
+-- The files of this folder form one script. Each run performs one step for one line of parked jobs.
+-- `docs/internals/parking.md` describes the keys and the rules.
+--
+-- A *parked* job waits in Sidekiq's schedule until its limit lets it run. The parked jobs of one lock name form a
+-- *line*. To *review* a line is to check whether one of its jobs can run.
 
 local request = cjson.decode(ARGV[1])
 local name = request.name
@@ -23,7 +26,9 @@ local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
 -- The most jobs that one step visits, so that the script never stalls the server. The next step continues the work.
 local BATCH = 200
--- The milliseconds from a change of a line until a worker reviews that line, to see whether a parked job can run.
+-- The milliseconds until a line is reviewed after one of its jobs was enqueued, fetched or started. Other changes plan
+-- a review at once. A worker that takes a line for a review also has this long, before another worker takes the line
+-- over.
 local LOOK_AFTER = 400
 
 local steps = {}

@@ -1,8 +1,8 @@
--- The only copy of a parked job is in Sidekiq's schedule. To find it there, each queue has an index that maps a job's
--- *turn* (its sequence number) to its time in the schedule.
+-- A *parked* job waits in Sidekiq's schedule until its limit lets it run. The schedule has the job's only copy. To find
+-- it there, each queue has an index that maps a job's *turn* (its sequence number) to its time in the schedule.
 
--- After how many seconds a parked job comes due in Sidekiq's schedule, unless a worker postpones it again. So the job
--- still runs if the gem's own keys are lost.
+-- After how many seconds a parked job comes due in Sidekiq's schedule, unless a worker moves its time forward again.
+-- Sidekiq enqueues a job that is due, so the job still runs if the gem's own keys are lost.
 local FALLBACK = 600
 
 -- The JSON field with a parked job's turn. It stands near the beginning of the payload, so `is_marked` searches only
@@ -15,7 +15,8 @@ local scheduled = 0
 
 local function unindex(queue, turn) redis.call('zremrangebyscore', queue.index, turn, turn) end
 
--- Puts a job into Sidekiq's schedule, due in FALLBACK seconds. A job that is there already is postponed.
+-- Puts a job into Sidekiq's schedule, due in FALLBACK seconds. For a job that is there already, this moves the time
+-- forward.
 local function schedule(queue, job)
   -- Give each job a different time. To delete or move one job, Sidekiq's API briefly removes all jobs with the same
   -- time from the schedule, and `find` would take the others for deleted.

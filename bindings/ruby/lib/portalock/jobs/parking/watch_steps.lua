@@ -1,6 +1,10 @@
--- The steps of ParkingWatch, the thread in each worker that reviews the *lines* (the parked jobs of one lock name).
--- Normally a job that ends *calls* the next one, that is, chooses it to run next. These steps call a job where that
--- does not happen, as when a worker is killed or a period ends. A job's *turn* is its sequence number.
+-- The steps of ParkingWatch, the thread in each worker that reviews the lines of parked jobs. Normally a job that ends
+-- calls the next one. These steps call a job where that does not happen, as when a worker is killed or a period ends.
+--
+-- A limit of N has N *places*, and each running job holds one. A *period* is the time for which `hold_at_least` keeps a
+-- place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
+-- The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a parked job is to
+-- choose it to run next. To *review* a line is to check whether one of its jobs can run.
 
 -- If a called job has left its Sidekiq queue and has not started after this many milliseconds, its worker is presumed
 -- dead.
@@ -10,8 +14,8 @@ local LOOK_EVERY = 1000
 
 local function plan_look(at) redis.call('zadd', keys.lines, digits(math.min(at, tonumber(state.renew_at or at))), name) end
 
--- Ends the calls of jobs that have left their Sidekiq queue but have not started in time. Returns when the remaining
--- calls have to be reviewed again.
+-- Stops waiting for called jobs that have left their Sidekiq queue but have not started in time. Returns the time at
+-- which to check the other called jobs again.
 local function review_calls()
   local next_look = now + CHECK_EVERY
   for turn, call in pairs(calls) do
@@ -36,9 +40,9 @@ local function renew_job(queue, turn)
   if job then schedule(queue, job) else redis.call('zrem', queue.order, turn) end
 end
 
--- Postpones the line's jobs in Sidekiq's schedule, because jobs that come due can lose their order. Nothing else
--- postpones them, so the jobs do come due if the line's keys are lost. This can take several steps: the state field
--- `queue:NAME` has the last turn that is done in that queue.
+-- Moves the times of the line's jobs in Sidekiq's schedule forward, because jobs that come due there can lose their
+-- order. Nothing else moves those times, so the jobs do come due if the line's keys are lost. A long line takes several
+-- runs of the script: the state field `queue:NAME` has the last turn that is done in that queue.
 local function renew_jobs()
   for _, queue in pairs(queues) do
     local last = state['queue:' .. queue.name]
@@ -66,7 +70,7 @@ local function remove_line()
 end
 
 -- A deployment may have raised or removed the limit, and only a job that a worker fetches can find that out. So call
--- one job if the line has seen none since this worker started, and none for RENEW_EVERY.
+-- one job if none of this line was parked or started since this worker began, nor in the last RENEW_EVERY milliseconds.
 local function recheck_limit()
   if not next(calls) and now - (state.checked_at or now) > math.max(request.uptime, RENEW_EVERY) then
     set('checked_at', digits(now))
@@ -74,10 +78,10 @@ local function recheck_limit()
   end
 end
 
--- Does the upkeep of a line. Returns the names of the queues in which called jobs do not start. If another job could be
--- called, the number of places and the line's version follow: the worker then counts the free places for
--- `steps.settle`.
--- Returns an empty list if the line has no jobs left, and is removed.
+-- Begins the review of a line: keeps its jobs from coming due, and checks on its called jobs. Returns the names of the
+-- *stuck* queues, in which called jobs do not start. If another job could be called, the number of places and the
+-- line's version follow: the worker then counts the free places for `steps.settle`. Returns an empty list if the line
+-- has no jobs left, and is removed.
 function steps.review()
   if now >= tonumber(state.renew_at or now + 1) then renew_jobs() end
   recheck_limit()
@@ -92,8 +96,8 @@ function steps.review()
     for queue in pairs(stuck) do stuck_names[#stuck_names + 1] = queue end
   end
   if count < places and first_turn(stuck) then
-    -- If the renewal of the jobs is unfinished, continue it at once. It must not depend on a count of free places,
-    -- which the lock server may fail to give.
+    -- If `renew_jobs` has not finished, plan the next review at once. Leaving that to `steps.settle` would make it
+    -- depend on a count of free places, which the lock server may fail to give.
     if now >= tonumber(state.renew_at) then plan_look(now) end
     return {stuck_names, places, state.version or '0'}
   end
@@ -128,7 +132,8 @@ function steps.settle()
   return 0
 end
 
--- Plans a review at once for a line whose places were all occupied by periods, because one of those may be gone.
+-- Plans a review at once for a line whose places were all occupied by periods, because an operator may have ended one
+-- of the periods.
 function steps.wake()
   redis.call('zrem', keys.resting, digits(places) .. ' ' .. name)
   look_by(now, name)
