@@ -44,7 +44,10 @@ fn campaign(client: &Client, name: &str, span: Duration) -> Result<()> {
 
 fn run(url: &str, name: &str, rounds: u32, span: Duration) -> Result<()> {
     let client = Client::new(url, ClientOptions::new())?;
-    (0..rounds).try_for_each(|_| campaign(&client, name, span))
+    for _ in 0..rounds {
+        campaign(&client, name, span)?;
+    }
+    Ok(())
 }
 
 fn main() -> ExitCode {

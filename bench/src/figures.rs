@@ -59,7 +59,9 @@ pub struct Bench {
 /// Measures one section, on a new server.
 pub fn measure(steps: Steps, quick: bool) -> Report {
     let mut bench = Bench::new(quick);
-    steps.iter().for_each(|step| step(&mut bench));
+    for step in steps {
+        step(&mut bench);
+    }
     bench.report
 }
 
@@ -127,7 +129,9 @@ impl Bench {
     fn stays(&self, who: &str, name: &str, n: usize, count: usize, hold: u64) -> Vec<Stay> {
         let name = format!("{name}-{who}");
         let mut workers = self.contenders(who, &name, n, count, hold);
-        workers.iter_mut().for_each(Worker::go);
+        for worker in &mut workers {
+            worker.go();
+        }
         let mut stays = Vec::new();
         for (worker, process) in workers.iter_mut().enumerate() {
             let own: Vec<[u64; 3]> = process.json();

@@ -85,10 +85,14 @@ fn main() {
             // Each run checks that the pages have a place for its figures.
             let files = pages::updated(name, &report, &origin, is_alone);
             if save {
-                files.iter().for_each(|(path, text)| std::fs::write(path, text).unwrap());
+                for (path, text) in &files {
+                    std::fs::write(path, text).unwrap();
+                }
             }
         });
-        failed.extend(section.join().is_err().then_some(name));
+        if section.join().is_err() {
+            failed.push(name);
+        }
     }
     assert!(failed.is_empty(), "these sections have failed: {}", failed.join(", "));
 }

@@ -67,10 +67,12 @@ pub fn check_sockets(url: &str, count: usize) {
         loop {
             for some in sockets.chunks_mut(count.div_ceil(100)) {
                 let begun = Instant::now();
-                some.iter_mut()
-                    .for_each(|(socket, check)| socket.write_all(check.as_bytes()).unwrap());
-                some.iter_mut()
-                    .for_each(|(socket, _)| assert!(socket.read(&mut [0; 1024]).unwrap() > 0));
+                for (socket, check) in some.iter_mut() {
+                    socket.write_all(check.as_bytes()).unwrap();
+                }
+                for (socket, _) in some.iter_mut() {
+                    assert!(socket.read(&mut [0; 1024]).unwrap() > 0);
+                }
                 std::thread::sleep((CHECK_INTERVAL / 100).saturating_sub(begun.elapsed()));
             }
         }

@@ -492,7 +492,8 @@ impl Watch {
                     "only a visitor or an heir may go into the line again"
                 );
                 assert!(!self.leaving && self.contender.ticket().is_some());
-                (self.gone_off, self.in_line) = (true, true);
+                self.gone_off = true;
+                self.in_line = true;
             }
             Output::MoveInLine { from } => {
                 assert!(self.in_line && self.contender.ticket().is_some_and(|own| own < from));

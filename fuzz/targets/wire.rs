@@ -38,10 +38,7 @@ fn read_all(names: &Names, payload: &[u8]) {
     assert_eq!(read.2, meant_as_event(&value));
     assert_eq!(read.3, meant_as_health(&value).filter(|number| write_health(*number) == payload));
     assert_eq!(read.4, meant_as_come(&value));
-    assert_eq!(
-        read_wait(payload),
-        hex(text(&value, "after")).filter(|_| text(&value, "line") == "wait")
-    );
+    assert_eq!(read_wait(payload), meant_as_wait(&value));
     if json.is_some() {
         // The same JSON in another form: other escapes, other white space, and each key once.
         let again = serde_json::to_vec_pretty(&value).unwrap();
@@ -98,8 +95,18 @@ fn ticket(value: &Value) -> Option<Ticket> {
     value.as_u64().filter(|number| (1..=MAX_TICKET).contains(number)).map(Ticket)
 }
 
+fn meant_as_wait(value: &Value) -> Option<HolderId> {
+    if text(value, "line") != "wait" {
+        return None;
+    }
+    hex(text(value, "after"))
+}
+
 fn meant_as_come(value: &Value) -> Option<Come> {
-    let after = hex(text(value, "after")).filter(|_| text(value, "line") == "come")?;
+    if text(value, "line") != "come" {
+        return None;
+    }
+    let after = hex(text(value, "after"))?;
     let passed = match (ticket(&value["head"]), ticket(&value["until"])) {
         (Some(head), Some(until)) => Some(Passed { head, until }),
         _ => None,
@@ -128,9 +135,10 @@ fn meant_as_ping(names: &Names, value: &Value) -> Option<Ping> {
         _ => Asker::Foreign,
     };
     let is_reader = matches!(asker, Asker::Member { wants: Mode::Shared, .. });
-    let audience = match text(value, "answer") == "writers" && is_reader {
-        true => Audience::Writers,
-        false => Audience::All,
+    let audience = if text(value, "answer") == "writers" && is_reader {
+        Audience::Writers
+    } else {
+        Audience::All
     };
     Some(Ping { reply_to, asker, audience, is_brief: value["brief"] == true })
 }
@@ -194,7 +202,10 @@ fn meant_as_event(value: &Value) -> Option<Event> {
 }
 
 fn meant_as_health(value: &Value) -> Option<u32> {
-    let number = value["number"].as_u64().filter(|_| text(value, "message") == "health")?;
+    if text(value, "message") != "health" {
+        return None;
+    }
+    let number = value["number"].as_u64()?;
     (number <= u64::from(u32::MAX)).then_some(number as u32)
 }
 
@@ -287,14 +298,17 @@ fn list_and_read(names: &Names, u: &mut Unstructured) -> Result<()> {
         let (name, known_by) = match u.int_in_range(0..=4u8)? {
             0 => (names.client_name(id).to_string(), member),
             1 => (names.legacy_client_name().unwrap_or("").to_owned(), Some(KnownBy::Legacy)),
-            2 => (neighbour.client_name(id).to_string(), member.filter(|_| neighbour == *names)),
+            2 if neighbour == *names => (neighbour.client_name(id).to_string(), member),
+            2 => (neighbour.client_name(id).to_string(), None),
             3 => (
                 Names::library_connection_name(SharedConnectionId(id.0)).to_string(),
                 Some(KnownBy::SharedConnection(SharedConnectionId(id.0))),
             ),
             _ => (String::new(), None),
         };
-        if let Some(known_by) = known_by.filter(|_| !name.is_empty()) {
+        if let Some(known_by) = known_by
+            && !name.is_empty()
+        {
             members.push(Suspect { client, known_by });
         }
         let lib: u8 = u.arbitrary()?;

@@ -80,7 +80,10 @@ impl fmt::Display for Report {
         writeln!(f, "overlaps without a reason     {}", self.unexcused)?;
         writeln!(f, "tokens that did not rise      {}", self.low_tokens)?;
         writeln!(f, "writes, stale ones refused    {}, {}", self.writes, self.stale)?;
-        self.details.iter().try_for_each(|detail| writeln!(f, "  {detail}"))
+        for detail in &self.details {
+            writeln!(f, "  {detail}")?;
+        }
+        Ok(())
     }
 }
 
@@ -171,7 +174,9 @@ impl Checker {
 
     /// From now on every worker has to get the lock once more.
     pub fn expect_more(&self) {
-        self.state().workers.values_mut().for_each(|entry| entry.expected = true);
+        for entry in self.state().workers.values_mut() {
+            entry.expected = true;
+        }
     }
 
     pub fn has_everyone_been_served(&self) -> bool {
@@ -194,7 +199,8 @@ impl State {
         match words {
             ["more?"] => {
                 let entry = self.entry(number);
-                (entry.inside, entry.asked) = (None, Some(Instant::now()));
+                entry.inside = None;
+                entry.asked = Some(Instant::now());
                 return !self.over;
             }
             ["stay?"] => {

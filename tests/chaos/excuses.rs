@@ -30,7 +30,10 @@ pub struct Period {
 impl Period {
     /// Notes that a fault begins or ends.
     pub fn set(&mut self, begins: bool, now: Instant) {
-        let first = self.changes.filter(|_| self.length(now).is_some()).map_or(now, |(at, _)| at);
+        let first = match self.changes {
+            Some((first, _)) if self.length(now).is_some() => first,
+            _ => now,
+        };
         self.changes = Some((first, now));
         self.open = if begins { self.open + 1 } else { self.open - 1 };
     }

@@ -118,7 +118,11 @@ fn run(
             // By then the holder has returned or given up. In the longer stays the new master begins to grant.
             thread::sleep(session * dice.pick(&[1, 1, 3]));
             let is_kept = checker.staying_holder() == token;
-            *if is_kept { &mut kept } else { &mut lost } += 1;
+            if is_kept {
+                kept += 1;
+            } else {
+                lost += 1;
+            }
             needless += u64::from(!is_kept && is_in_time);
             contenders.set_staying(false);
         }
@@ -153,7 +157,9 @@ impl Contenders {
     }
 
     fn set_staying(&self, stays: bool) {
-        (0..CONTENDERS).for_each(|number| self.checker.set_staying(number, stays));
+        for number in 0..CONTENDERS {
+            self.checker.set_staying(number, stays);
+        }
     }
 
     fn await_sections(&self, title: &str) {

@@ -115,11 +115,15 @@ impl Chaos {
     }
 
     fn disconnects_all(&self, how: &'static str) {
-        (0..self.workers.len()).for_each(|number| self.checker.disconnects(number, how));
+        for number in 0..self.workers.len() {
+            self.checker.disconnects(number, how);
+        }
     }
 
     fn set_all_stalled(&self, stalled: bool) {
-        (0..self.workers.len()).for_each(|number| self.checker.set_stalled(number, stalled));
+        for number in 0..self.workers.len() {
+            self.checker.set_stalled(number, stalled);
+        }
     }
 
     fn workers_on(&self, proxy: usize) -> impl Iterator<Item = usize> {
@@ -128,7 +132,9 @@ impl Chaos {
 
     /// Sections are so short that a silence would hardly ever meet one.
     fn keep_holder_on(&self, proxy: usize, limit: Duration) {
-        self.workers_on(proxy).for_each(|number| self.checker.set_staying(number, true));
+        for number in self.workers_on(proxy) {
+            self.checker.set_staying(number, true);
+        }
         wait_until(limit, || self.workers_on(proxy).any(|number| self.checker.is_inside(number)));
     }
 
@@ -198,7 +204,9 @@ impl Chaos {
         self.checker.count("path cut");
         // Twice, because an acquire may begin in between.
         let note = || {
-            self.workers_on(proxy).for_each(|number| self.checker.disconnects(number, "path cut"))
+            for number in self.workers_on(proxy) {
+                self.checker.disconnects(number, "path cut");
+            }
         };
         note();
         self.proxies[proxy].cut();

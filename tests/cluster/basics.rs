@@ -114,7 +114,9 @@ fn readers_share_and_a_writer_does_not() {
     thread::scope(|scope| {
         let waiting = scope.spawn(|| writer.acquire(wait(LONG)));
         thread::sleep(Duration::from_millis(200));
-        readers.iter().for_each(|reader| reader.release().unwrap());
+        for reader in &readers {
+            reader.release().unwrap();
+        }
         waiting.join().unwrap().unwrap();
     });
     assert_eq!(readers[0].try_acquire_shared().unwrap_err().status(), Status::Locked);
@@ -186,7 +188,9 @@ fn the_documented_rule_is_enough_and_missing_parts_are_named() {
     let set = |user: &str, without: &str| {
         let rule = line.replace("portalock", user);
         let words: Vec<_> = rule.split(' ').filter(|word| *word != without).collect();
-        cluster.nodes.iter().for_each(|node| node.run(&words));
+        for node in &cluster.nodes {
+            node.run::<()>(&words);
+        }
         cluster.url().replace("//", &format!("//{user}:secret@"))
     };
     let url = set("whole", "");
@@ -225,7 +229,9 @@ fn the_rule_of_the_first_release_and_that_of_the_page_work() {
         [include_str!("../rules/cluster-0.1.0.acl"), include_str!("../../docs/operations.md")]
     {
         let rule = text.lines().find(|line| line.contains("+ssubscribe")).unwrap();
-        cluster.nodes.iter().for_each(|node| node.run(&rule.split(' ').collect::<Vec<_>>()));
+        for node in &cluster.nodes {
+            node.run::<()>(&rule.split(' ').collect::<Vec<_>>());
+        }
         let [holder, next] = [(); 2].map(|()| fenced_lock(&client(&url), "jobs"));
         holder.acquire(wait(LONG)).unwrap();
         holder.verify(LONG).unwrap();

@@ -165,7 +165,9 @@ fn a_master_without_a_majority_ends_its_locks() {
     let unchecked = unchecked_lock(&client(&cluster.url()), &cluster.name_at(0, "unchecked"));
     unchecked.acquire(wait(LONG)).unwrap();
 
-    (1..6).for_each(|at| cluster.nodes[at].stop());
+    for at in 1..6 {
+        cluster.nodes[at].stop();
+    }
     let node = &cluster.nodes[0];
     assert!(
         wait_until(LONG, || !is_up(node)),
@@ -186,7 +188,9 @@ fn a_master_without_a_majority_ends_its_locks() {
     // Meanwhile this master grants no lock.
     let error = holder.acquire(wait(Duration::from_secs(1))).unwrap_err();
     assert!(error.is_retryable(), "{error}");
-    (1..6).for_each(|at| cluster.nodes[at].cont());
+    for at in 1..6 {
+        cluster.nodes[at].cont();
+    }
     holder.acquire(wait(LONG)).unwrap();
     assert!(holder.is_held());
 }

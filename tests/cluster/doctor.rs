@@ -92,7 +92,9 @@ fn nodes_with_different_settings_are_named() {
         let words = line.split(' ').chain(sight).filter(|word| *word != without);
         set(at, &words.collect::<Vec<_>>());
     };
-    (0..6).for_each(|at| allow(at, ""));
+    for at in 0..6 {
+        allow(at, "");
+    }
     let url = url.replace("//", "//portalock:secret@");
     assert_eq!(problems(&url, Some("jobs")), []);
     assert_eq!(problems(&url, Some("jobs{1}")), []);
@@ -117,9 +119,13 @@ fn nodes_with_different_settings_are_named() {
     allow(5, "");
 
     // Without dry runs and the list of all nodes, the doctor cannot find out some rights.
-    (0..6).for_each(|at| allow(at, "+acl|dryrun"));
+    for at in 0..6 {
+        allow(at, "+acl|dryrun");
+    }
     let blind = ["ACL", "SETUSER", "portalock", "-acl|dryrun", "-cluster|nodes"];
-    (0..6).for_each(|at| set(at, &blind));
+    for at in 0..6 {
+        set(at, &blind);
+    }
     let found = await_problems(4, &url, Some("jobs"));
     assert!(found.iter().all(|finding| finding.severity == Severity::Unclear), "{found:?}");
     for rule in ["+ssubscribe", "+sunsubscribe", "+incr", "CLUSTER NODES"] {
@@ -127,7 +133,9 @@ fn nodes_with_different_settings_are_named() {
     }
 
     let slot = slot_of(&cluster.nodes[1], &cluster.name_at(1, "lost")).to_string();
-    (0..6).for_each(|at| set(at, &["CLUSTER", "DELSLOTS", &slot]));
+    for at in 0..6 {
+        set(at, &["CLUSTER", "DELSLOTS", &slot]);
+    }
     let found = problems(&url, Some("jobs"));
     let slots =
         found.iter().find(|finding| finding.subject == "slots").expect("no finding on slots");

@@ -62,7 +62,9 @@ fn removals_at_one_node_do_not_take_turns_with_those_at_a_stalled_one() {
         let tries = tries.clone();
         network.on_data(move |_, data| {
             let Some(name) = names.iter().find(|name| data.contains(**name)) else { return };
-            tries.lock().unwrap().extend(data.contains("HELLO").then_some(*name));
+            if data.contains("HELLO") {
+                tries.lock().unwrap().push(*name);
+            }
             std::thread::sleep(LONG * 3);
         });
     };

@@ -16,7 +16,9 @@ fn recipes_keep_exclusion_for_the_documented_user() {
     let cluster = Cluster::start();
     let file = include_str!("../rules/cluster.acl");
     let topology = Topology::new(cluster.url(), &cluster.nodes, &[]).with_user_of(file);
-    cluster.nodes.iter().for_each(allow_recipes);
+    for node in &cluster.nodes {
+        allow_recipes(node);
+    }
     check_all(topology.url());
 
     let client = client(&cluster.url());

@@ -20,7 +20,9 @@ fn documented_user(cluster: &Cluster) -> String {
     let rules = rules.filter(|line| line.starts_with("ACL SETUSER portalock "));
     for rule in rules.chain(["ACL SETUSER portalock +config|get"]) {
         let words: Vec<_> = rule.split(' ').collect();
-        cluster.nodes.iter().for_each(|node| node.run::<()>(&words));
+        for node in &cluster.nodes {
+            node.run::<()>(&words);
+        }
     }
     cluster.url().replace("://", "://portalock:secret@")
 }
@@ -45,7 +47,9 @@ fn exclusion_and_holds_outlive_a_manual_failover_and_a_killed_master_whose_repli
     let first = Hold::all(&url, &replaced, &patient());
     cluster.nodes[4].run::<()>(&["CLUSTER", "FAILOVER"]);
     cluster.await_master(4, &[0, 1, 2, 3, 4, 5]);
-    first.iter().for_each(|hold| hold.has_returned(1));
+    for hold in &first {
+        hold.has_returned(1);
+    }
     let second = lag::holds(&url, &killed, &cluster.nodes[0], &cluster.nodes[3]);
     cluster.nodes[0].kill();
     cluster.await_master(3, &[1, 2, 3, 4, 5]);
@@ -80,17 +84,23 @@ fn exclusion_and_holds_outlive_the_move_of_a_slot() {
     }
     // Their reservations would not expire before this time.
     let expiry = Instant::now() + PATIENT;
-    released.iter().for_each(Hold::release);
+    for hold in &released {
+        hold.release();
+    }
     // Each holder meets the move with a renewal.
     thread::sleep(PATIENT / 4);
-    kept.iter().chain(&reset).for_each(Hold::is_kept);
+    for hold in kept.iter().chain(&reset) {
+        hold.is_kept();
+    }
     cluster.end_move(&stem, 0, 1);
 
     let holds: Vec<_> = kept.into_iter().chain(reset).collect();
-    holds.iter().for_each(|hold| hold.has_returned(1));
-    released
-        .iter()
-        .for_each(|hold| assert!(hold.is_followed() < expiry, "a released reservation stays"));
+    for hold in &holds {
+        hold.has_returned(1);
+    }
+    for hold in &released {
+        assert!(hold.is_followed() < expiry, "a released reservation stays");
+    }
     outlive_the_change(&url, &stem, &holds);
 }
 
@@ -104,7 +114,9 @@ fn exclusion_holds_when_a_move_outlasts_the_session_timeout() {
     let expired = || cluster.nodes[1].run::<Vec<String>>(&["KEYS", "*lock-hold*"]).is_empty();
     assert!(!expired() && wait_until(LONG, expired));
     cluster.end_move(&stem, 0, 1);
-    holds.iter().for_each(Hold::is_told_first);
+    for hold in &holds {
+        hold.is_told_first();
+    }
 }
 
 #[test]

@@ -77,7 +77,9 @@ fn the_pause_of_a_new_master_keeps_the_slot_map() {
     };
     assert!(wait_until(LONG, meet_pause));
     let before = surveys(&cluster.nodes);
-    (0..5).for_each(|_| assert!(wait_until(LONG, meet_pause)));
+    for _ in 0..5 {
+        assert!(wait_until(LONG, meet_pause));
+    }
     assert_eq!(surveys(&cluster.nodes), before);
 }
 

@@ -210,14 +210,18 @@ fn a_refused_acquire_in_a_failed_cluster_costs_no_other_lock() {
     let client = sharing_client(&cluster.url());
     let locks = held_at(&cluster, &client, 1, &checked_every(Duration::from_secs(600)));
     let late = lock(&client, &cluster.name_at(1, "late"));
-    [0, 3].iter().for_each(|at| cluster.nodes[*at].stop());
+    for at in [0, 3] {
+        cluster.nodes[at].stop();
+    }
     assert!(
         wait_until(LONG, || !is_up(&cluster.nodes[1])),
         "the master does not notice that the others are gone"
     );
     let error = late.acquire(wait(Duration::from_millis(500))).unwrap_err();
     assert!(error.is_retryable(), "{error}");
-    [0, 3].iter().for_each(|at| cluster.nodes[*at].cont());
+    for at in [0, 3] {
+        cluster.nodes[at].cont();
+    }
     assert!(wait_until(LONG, || is_up(&cluster.nodes[1])), "the cluster stays down");
     assert!(all_held(&locks));
     late.acquire(wait(LONG)).unwrap();
@@ -231,7 +235,9 @@ fn a_master_without_a_majority_ends_all_its_locks() {
     let client = sharing_client(&cluster.url());
     let locks = held_at(&cluster, &client, 0, &checked_every(Duration::from_millis(500)));
     let losses: Vec<_> = locks.iter().map(watch).collect();
-    (1..6).for_each(|at| cluster.nodes[at].stop());
+    for at in 1..6 {
+        cluster.nodes[at].stop();
+    }
     assert!(
         wait_until(LONG, || !is_up(&cluster.nodes[0])),
         "the master does not notice that the others are gone"
@@ -240,7 +246,9 @@ fn a_master_without_a_majority_ends_all_its_locks() {
         let (_, loss) = losses.recv_timeout(LONG).expect("no loss was reported");
         assert_eq!(loss.reason, LossReason::Demoted, "{loss:?}");
     }
-    (1..6).for_each(|at| cluster.nodes[at].cont());
+    for at in 1..6 {
+        cluster.nodes[at].cont();
+    }
 }
 
 /// One check covers all locks. It uses the channel of each lock in turn, and needs no more rights than a lock does.
@@ -251,7 +259,9 @@ fn one_health_check_covers_all_locks_with_the_documented_rule() {
     let file = include_str!("../rules/cluster.acl");
     let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
     let words: Vec<_> = line.split(' ').collect();
-    cluster.nodes.iter().for_each(|node| node.run(&words));
+    for node in &cluster.nodes {
+        node.run::<()>(&words);
+    }
     let client = sharing_client(&cluster.url().replace("//", "//portalock:secret@"));
     let options = checked_every(Duration::from_millis(500));
     let hold = |number| {

@@ -73,8 +73,12 @@ fn scripts_declare_their_keys_in_one_slot_and_do_not_call_info() {
     let mut timed: LockOptions = options();
     timed.session_timeout(Duration::from_secs(1)).unwrap().fencing_clock(true);
     let locks = [(); 2].map(|()| own.lock("job", timed.clone()).unwrap());
-    locks.iter().for_each(|lock| lock.acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap());
-    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    for lock in &locks {
+        lock.acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap();
+    }
+    for lock in &locks {
+        lock.release_wait(LONG).unwrap();
+    }
     locks[0].acquire(Wait::For(LONG)).unwrap();
     assert!(node.kill_client(&locks[0].client_name().unwrap()));
     assert!(wait_until(LONG, || own.stats().unwrap().returns == 1));

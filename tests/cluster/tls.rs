@@ -198,6 +198,8 @@ fn shared_connections_work_with_host_names() {
     cluster.move_slot(moved.name(), 0, 1);
     losses.recv_timeout(LONG).expect("no loss was reported");
     moved.acquire(wait(LONG)).unwrap();
-    locks.iter().for_each(|lock| lock.verify(LONG).unwrap());
+    for lock in &locks {
+        lock.verify(LONG).unwrap();
+    }
     assert_eq!(client.stats().unwrap().connections, 3);
 }

@@ -66,7 +66,9 @@ fn assert_kept(url: &str, stem: &str, seconds: u64, fail: impl FnOnce()) {
         .start();
     running.await_out("in");
     fail();
-    holds.iter().for_each(|hold| hold.has_returned(1));
+    for hold in &holds {
+        hold.has_returned(1);
+    }
     let is_back = || {
         let members = client(url).members(&name, crate::process::LONG).unwrap_or_default();
         members.iter().any(|member| !member.away && member.holder.mode.is_some())

@@ -57,7 +57,10 @@ fn at(server: &Server, url: &str) -> Program {
 }
 
 fn succeed(runs: Vec<Running>) {
-    runs.into_iter().map(Running::wait).for_each(|ended| assert_eq!(ended.code(), 0, "{ended:?}"));
+    for run in runs {
+        let ended = run.wait();
+        assert_eq!(ended.code(), 0, "{ended:?}");
+    }
 }
 
 /// The times after which a run that is cut off has ended its job.
@@ -135,7 +138,8 @@ fn sets_in_any_order_keep_exclusion_when_holders_are_killed_or_cut_off() {
     let killed = journal.job(portalock(&server), "--with b a", "a b", "60");
     let cut_off =
         journal.job(at(&server, &network.url), &format!("{QUICK} --with c d"), "c d", "60");
-    [&killed, &cut_off].iter().for_each(|holder| holder.await_out("in"));
+    killed.await_out("in");
+    cut_off.await_out("in");
     let pairs = [("a", "b"), ("b", "a"), ("c", "b"), ("b", "c"), ("c", "d"), ("d", "a")].repeat(2);
     let start = |(one, other)| {
         journal.job(
@@ -192,7 +196,9 @@ fn a_waiter_for_a_permit_reports_a_problem_once() {
     let mut server = Server::with(&[]);
     let run = |line| portalock(&server).args(&["run", "--permits", "4", "gpu", "-c", line]).start();
     let holders = [0; 4].map(|_| run("echo in; exec sleep 60"));
-    holders.iter().for_each(|holder| holder.await_out("in"));
+    for holder in &holders {
+        holder.await_out("in");
+    }
     let waiter = run("true");
     assert!(wait_until(LONG, || server.members("gpu-permit-3") == 2));
     server.kill();
@@ -269,7 +275,9 @@ fn the_list_shows_names_and_labels_as_text() {
             .start()
     };
     let holders = [run("x\ny\x07"), run("z")];
-    holders.iter().for_each(|holder| holder.await_out("in"));
+    for holder in &holders {
+        holder.await_out("in");
+    }
     let _waiter = run("z");
     assert!(wait_until(LONG, || server.members("z") == 2));
     let table = portalock(&server).arg("list").run().out;

@@ -185,7 +185,9 @@ fn a_reload_does_not_end_a_standby_but_a_stop_or_a_terminal_does() {
 
     let reloaded = [&address, "SYSTEMD_EXEC_PID=$$"].map(|variable| standby(variable).start());
     has_members(3);
-    reloaded.iter().for_each(|run| run.signal(libc::SIGHUP));
+    for run in &reloaded {
+        run.signal(libc::SIGHUP);
+    }
     holder.signal(libc::SIGTERM);
     assert_eq!(reloaded.map(|run| run.wait().out), ["ran\n"; 2]);
 }

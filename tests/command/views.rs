@@ -106,7 +106,11 @@ impl Cell<'_> {
         let mut locks = self.fill(self.url, "holder");
         match self.state {
             State::Awaited => locks.push(self.waiter(self.url)),
-            State::Period => locks.drain(..).for_each(|lock| lock.release().unwrap()),
+            State::Period => {
+                for lock in locks.drain(..) {
+                    lock.release().unwrap();
+                }
+            }
             _ => {}
         }
         locks

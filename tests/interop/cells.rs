@@ -72,10 +72,8 @@ fn both_acquire_at_once(version: Version) {
             }
             assert!(begun.elapsed() < LONG, "round {round}: nobody gets the lock");
         };
-        let (first, second) = match ours_first {
-            true => (&mut ours, &mut theirs),
-            false => (&mut theirs, &mut ours),
-        };
+        let (first, second) =
+            if ours_first { (&mut ours, &mut theirs) } else { (&mut theirs, &mut ours) };
         assert!(second.is_silent(ms(100)), "round {round}: both hold");
         first.expect("r", "released");
         second.await_line("got x", LONG);

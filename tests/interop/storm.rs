@@ -53,10 +53,8 @@ fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> Part {
     };
     let (mut dice, mut part) = (Dice::with_seed(seed), Part::default());
     while !over.load(SeqCst) {
-        let (mode, kind) = match dice.one_in(2) {
-            true => (Mode::Shared, "r"),
-            false => (Mode::Exclusive, "w"),
-        };
+        let (mode, kind) =
+            if dice.one_in(2) { (Mode::Shared, "r") } else { (Mode::Exclusive, "w") };
         // A crowd on a slow machine may need more than `span` to serve everybody once.
         if let Err(error) = lock.acquire_mode(mode, Wait::For(storm.span * 6)) {
             let members = client(url).holders(NAME, storm.span);

@@ -19,9 +19,10 @@ fn tokens_rise_across_both_libraries_and_crashes() {
             let token = worker.token();
             assert!(token > last, "{token} after {last}");
             last = token;
-            match dies {
-                true => worker.kill(),
-                false => worker.expect("r", "released"),
+            if dies {
+                worker.kill();
+            } else {
+                worker.expect("r", "released");
             }
         }
     }

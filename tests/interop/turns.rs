@@ -76,7 +76,9 @@ fn a_stopped_holder_is_replaced_while_portalockers_come_and_go() {
     let mut theirs: Vec<_> = (0..3).map(|_| V4_5_0.spawn(&server, "turns")).collect();
     holder.expect("x", "got x");
     holder.stop();
-    theirs.iter_mut().for_each(|worker| worker.tell("x 20000"));
+    for worker in &mut theirs {
+        worker.tell("x 20000");
+    }
     std::thread::sleep(ms(500));
     ours.tell("x 20000");
     let begun = Instant::now();

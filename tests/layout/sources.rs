@@ -104,7 +104,10 @@ fn resolve(modules: &Modules, from: &Names, path: &[String]) -> Option<Names> {
         } else if let Some(import) = modules[&at].imports.get(first) {
             // `use name::{self}` of another crate leads to itself.
             let is_of_crate = import.first() != Some(first);
-            return is_of_crate.then(|| resolve(modules, &at, &[import, others].concat()))?;
+            if !is_of_crate {
+                return None;
+            }
+            return resolve(modules, &at, &[import, others].concat());
         } else {
             return (!is_relative || at != *from).then_some(at);
         }
@@ -126,7 +129,9 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn read(&mut self, items: &[Item]) {
         self.module().file = self.file.clone();
-        items.iter().for_each(|item| self.visit_item(item));
+        for item in items {
+            self.visit_item(item);
+        }
     }
 
     fn module(&mut self) -> &mut Module {
@@ -140,7 +145,10 @@ impl Reader<'_> {
                 return self.import(&with(&path.ident), &path.tree, is_exported);
             }
             UseTree::Group(group) => {
-                return group.items.iter().for_each(|tree| self.import(before, tree, is_exported));
+                for tree in &group.items {
+                    self.import(before, tree, is_exported);
+                }
+                return;
             }
             UseTree::Name(name) if name.ident == "self" => (before.last().cloned(), before.clone()),
             UseTree::Name(name) => (Some(name.ident.to_string()), with(&name.ident)),

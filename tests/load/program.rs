@@ -94,7 +94,9 @@ pub fn serve() {
     for order in std::io::stdin().lines().map_while(Result::ok) {
         let count = match order.as_str() {
             "close" => {
-                locks.iter().for_each(|lock| lock.close());
+                for lock in &locks {
+                    lock.close();
+                }
                 locks.len() as u64
             }
             "silence DNS" => LOOKUP_MS.swap(3_000, Relaxed),

@@ -76,7 +76,9 @@ pub fn check(journal: &str, counter: u64, crew: &[(String, Expected)]) -> Result
     if let Some((label, _)) = checker.inside {
         return Err(format!("{label} is still inside"));
     }
-    crew.iter().try_for_each(|(label, expected)| checker.meets_expectation(label, *expected))?;
+    for (label, expected) in crew {
+        checker.meets_expectation(label, *expected)?;
+    }
     // A killed worker may or may not have counted.
     let most = checker.summary.sections + checker.dead.len() as u64;
     if counter < checker.summary.sections || counter > most {
@@ -157,10 +159,11 @@ impl<'a> Checker<'a> {
             Expected::Serves(wanted) => served == wanted && !self.dead.contains(label),
             Expected::IsKilled => self.dead.contains(label),
         };
+        if as_wanted {
+            return Ok(());
+        }
         let state = if self.dead.contains(label) { "dead" } else { "alive" };
-        as_wanted
-            .then_some(())
-            .ok_or_else(|| format!("{label} was served {served} times, and is {state}"))
+        Err(format!("{label} was served {served} times, and is {state}"))
     }
 }
 

@@ -61,7 +61,9 @@ impl Crew {
     }
 
     fn begin(&mut self) {
-        self.workers.iter_mut().for_each(|(_, worker)| worker.tell("begin"));
+        for (_, worker) in &mut self.workers {
+            worker.tell("begin");
+        }
     }
 
     /// Waits until the remaining workers have ended, and checks their exit status.

@@ -80,7 +80,9 @@ fn random_input(own: &Contender, dice: &mut Dice, now: &mut Time) -> Input {
         _ => 8,
     };
     let timer = dice.pick(&[Timer::LivenessCheck, Timer::Call, Timer::Visit]);
-    if let Some(at) = own.due(timer).filter(|_| dice.below(3) == 0) {
+    if let Some(at) = own.due(timer)
+        && dice.below(3) == 0
+    {
         *now = at.max(*now);
         return Input::Timer(timer);
     }

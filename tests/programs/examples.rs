@@ -37,8 +37,12 @@ impl Example {
             let mut cargo = Command::new(env!("CARGO"));
             cargo.args(["build", "--quiet", "--locked", "--offline", "--examples"]);
             // With other features it would build everything again.
-            cargo.args(cfg!(feature = "simulation").then_some("--features=command,simulation"));
-            cargo.args(cfg!(feature = "mutants").then_some("--features=mutants"));
+            if cfg!(feature = "simulation") {
+                cargo.arg("--features=command,simulation");
+            }
+            if cfg!(feature = "mutants") {
+                cargo.arg("--features=mutants");
+            }
             remove_test_variables(&mut cargo);
             cargo.arg("--target-dir").arg(profile.parent().unwrap()).current_dir(root());
             assert!(cargo.status().unwrap().success());

@@ -132,7 +132,9 @@ fn without_a_majority_of_sentinels_locks_are_lost() {
         assert!(wait_until(LONG, || sentinel.ask::<String>(&set).is_ok()));
     }
     holder.acquire(wait(LONG)).unwrap();
-    estate.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
+    for sentinel in &mut estate.sentinels {
+        sentinel.kill();
+    }
     let (_, loss) = losses.recv_timeout(LONG).expect("no loss was reported");
     assert_eq!(loss.reason, LossReason::Demoted);
     assert!(loss.message.contains("confirmed"), "{}", loss.message);

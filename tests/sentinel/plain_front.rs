@@ -79,7 +79,9 @@ fn holders_follow_the_address_when_the_old_master_has_no_replicas() {
     old.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     assert!(wait_until(LONG, || logins() > before));
     behind.store(new.port(), Ordering::SeqCst);
-    holds.iter().for_each(|hold| hold.has_returned(1));
+    for hold in &holds {
+        hold.has_returned(1);
+    }
 }
 
 #[test]
@@ -124,9 +126,13 @@ fn holds_outlive_a_failover(estate: &Estate, configure: impl Fn(&str) -> String)
         newcomer
     });
     let newcomers = Vec::from_iter(newcomers);
-    holds.iter().for_each(|hold| hold.has_returned(1));
+    for hold in &holds {
+        hold.has_returned(1);
+    }
     assert!(newcomers.iter().all(|newcomer| !newcomer.is_held()));
-    holds.iter().for_each(Hold::is_kept);
+    for hold in &holds {
+        hold.is_kept();
+    }
 }
 
 #[test]

@@ -73,7 +73,9 @@ fn exclusion_holds_beside_a_lone_sentinel_that_has_restarted_or_stood_still() {
         holder.acquire(Wait::For(LONG)).unwrap();
         let losses = watch(&holder);
         // The others may have replaced the master by now.
-        estate.sentinels[1..].iter_mut().for_each(Sentinel::kill);
+        for sentinel in &mut estate.sentinels[1..] {
+            sentinel.kill();
+        }
         disturb(&mut estate.sentinels[0]);
         let has_quorum =
             || estate.sentinels[0].ask::<String>(&["SENTINEL", "CKQUORUM", MASTER]).is_ok();
@@ -142,9 +144,9 @@ fn two_of_five_sentinels_that_have_forgotten_the_others_are_no_majority() {
     settle(&estate.servers[0]);
     estate.sentinels[2].kill();
     let few = &estate.sentinels[..2];
-    few.iter().for_each(|sentinel| {
-        sentinel.ask::<u64>(&["SENTINEL", "RESET", MASTER]).map(drop).unwrap()
-    });
+    for sentinel in few {
+        sentinel.ask::<u64>(&["SENTINEL", "RESET", MASTER]).unwrap();
+    }
     assert!(wait_until(LONG, || few.iter().all(|one| number(one, "num-other-sentinels") == 1)));
     let silent = [0; 3].map(|_| Fake::silent());
     let url_of = |count: usize| {
@@ -168,7 +170,9 @@ fn exclusion_holds_if_an_operator_lowers_down_after_while_a_job_holds() {
             .ask::<()>(&["SENTINEL", "SET", MASTER, "down-after-milliseconds", millis])
             .unwrap();
     };
-    estate.sentinels.iter().for_each(|sentinel| set(sentinel, "600000"));
+    for sentinel in &estate.sentinels {
+        set(sentinel, "600000");
+    }
     let ports: Vec<_> =
         estate.sentinels.iter().map(Sentinel::port).chain([estate.servers[0].port()]).collect();
     let network = Network::to(&estate.url(), &ports);

@@ -166,13 +166,17 @@ impl Proxy {
 
     /// Closes both ends of all connections, also during a silence.
     pub fn cut(&self) {
-        self.open_connections().iter().for_each(|ends| ends.close());
+        for ends in self.open_connections() {
+            ends.close();
+        }
     }
 
     /// Closes the server's end of all connections, and never lets their clients know.
     pub fn cut_server_ends(&self) {
         self.silence_open_connections();
-        self.open_connections().iter().for_each(|ends| _ = ends.server.shutdown(Shutdown::Both));
+        for ends in self.open_connections() {
+            let _ = ends.server.shutdown(Shutdown::Both);
+        }
     }
 
     fn open_connections(&self) -> Vec<Arc<Ends>> {
@@ -254,7 +258,9 @@ impl Flow {
         let longest = delay.most;
         std::thread::scope(|scope| {
             scope.spawn(move || {
-                reads.for_each(|bytes| _ = sender.send((Instant::now() + delay.draw(), bytes)));
+                for bytes in reads {
+                    let _ = sender.send((Instant::now() + delay.draw(), bytes));
+                }
             });
             let arrive = |(due, bytes): (Instant, Vec<u8>)| {
                 sleep(due.saturating_duration_since(Instant::now()));

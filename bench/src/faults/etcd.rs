@@ -66,7 +66,9 @@ impl Etcdctl {
         let own = times.clone();
         std::thread::spawn(move || {
             let [granted, told] = &*own;
-            lines.for_each(|_| _ = granted.get_or_init(now));
+            for _line in lines {
+                granted.get_or_init(now);
+            }
             told.get_or_init(now);
         });
         Self { child, times }

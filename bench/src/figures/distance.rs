@@ -81,9 +81,11 @@ impl Bench {
                     self.report.target(&words, trips <= usage.most);
                 }
             }
-            for who in ["minimal", "python-redis-lock"].iter().filter(|_| *clients == 16) {
-                let trips = hand_over(&processes(who, &url, *clients)) / round_trip;
-                self.report.cell(who, &column, format!("{trips:.2}"));
+            if *clients == 16 {
+                for who in ["minimal", "python-redis-lock"] {
+                    let trips = hand_over(&processes(who, &url, *clients)) / round_trip;
+                    self.report.cell(who, &column, format!("{trips:.2}"));
+                }
             }
             self.report.cell(PING, &column, time(round_trip));
         }
@@ -169,8 +171,12 @@ fn processes(who: &str, url: &str, clients: usize) -> Grants {
     const EACH: usize = 12;
     let start = |_| Worker::start(who, "contend", url, who, EACH, 0);
     let mut workers: Vec<_> = (0..clients).map(start).collect();
-    workers.iter_mut().for_each(|worker| assert_eq!(worker.line(), "ready"));
-    workers.iter_mut().for_each(Worker::go);
+    for worker in &mut workers {
+        assert_eq!(worker.line(), "ready");
+    }
+    for worker in &mut workers {
+        worker.go();
+    }
     let stays: Vec<Vec<[u64; 3]>> = workers.iter_mut().map(Worker::json).collect();
     let end = stays.iter().map(|own| own[EACH - 1][0]).min().unwrap();
     let of_worker =

@@ -56,7 +56,9 @@ impl Bench {
             cell.extend(outcomes);
             self.report.cell(&fault.words(), who, summary(cell, fault == Fault::Crash));
             if [OURS, RECONNECT].contains(&who) {
-                outcomes.iter().for_each(|outcome| self.judge(who, fault, *outcome));
+                for outcome in outcomes {
+                    self.judge(who, fault, *outcome);
+                }
             }
         }
         for (who, place) in HEADLINES {

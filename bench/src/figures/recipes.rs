@@ -40,7 +40,9 @@ impl Bench {
         self.report.table("work");
         let delay = Duration::from_millis(40);
         let others: Vec<_> = (0..7).map(|_| permit(&self.server.url, "far", 8)).collect();
-        others.iter().for_each(|other| other.acquire(Wait::Forever).unwrap());
+        for other in &others {
+            other.acquire(Wait::Forever).unwrap();
+        }
         let far = permit(&self.server.distant_url(delay), "far", 8);
         let acquire = |_| {
             let begin = now();
@@ -136,7 +138,9 @@ impl Bench {
             lock
         };
         let _locks: Vec<_> = (0..count).map(hold).collect();
-        grants.iter().take(count).for_each(Result::unwrap);
+        for grant in grants.iter().take(count) {
+            grant.unwrap();
+        }
         let begun = Instant::now();
         let listed = client(&self.server.url).list("listed-*", LONG).unwrap();
         let took = begun.elapsed();

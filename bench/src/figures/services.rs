@@ -122,7 +122,9 @@ impl Bench {
                 );
                 locker.acquire(&name, load.permits, id);
                 let granted = Instant::now();
-                waits.extend((granted > window.start).then(|| (granted - begun).as_nanos() as u64));
+                if granted > window.start {
+                    waits.push((granted - begun).as_nanos() as u64);
+                }
                 sleep(
                     load.work
                         .mul_f64(0.5 + chance())

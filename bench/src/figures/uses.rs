@@ -75,10 +75,14 @@ impl Bench {
         };
         let (first, second) = (self.client(kind), self.client(kind));
         let held: Vec<Lock> = (0..holders).map(|number| make(&first, number)).collect();
-        held.iter().for_each(|lock| lock.acquire(Wait::Forever).unwrap());
+        for lock in &held {
+            lock.acquire(Wait::Forever).unwrap();
+        }
         second.event_descriptor().unwrap();
         let waiting: Vec<Lock> = (0..waiters).map(|number| make(&second, number)).collect();
-        waiting.iter().for_each(|lock| lock.start_acquire(None, Wait::Forever, None).unwrap());
+        for lock in &waiting {
+            lock.start_acquire(None, Wait::Forever, None).unwrap();
+        }
         // Waiters count less often the longer they have waited.
         sleep(Duration::from_millis(self.pick(30_000, 100)));
         let work = self.work_in(Duration::from_millis(self.pick(8_000, 400)));
@@ -117,7 +121,10 @@ impl Bench {
         let work = |thread: usize| {
             let client = if is_busy { bench.client(kind) } else { common.clone() };
             let mut key = (kind == Kind::Key).then(|| Minimal::new(&bench.server.url, ""));
-            for round in (0_u64..).take_while(|_| !is_over.load(Relaxed)) {
+            for round in 0_u64.. {
+                if is_over.load(Relaxed) {
+                    break;
+                }
                 let name =
                     if is_busy { "order".to_owned() } else { format!("order:{thread}:{round}") };
                 let mut own;
@@ -140,7 +147,9 @@ impl Bench {
             }
         };
         let (rate, server) = std::thread::scope(|scope| {
-            (0..threads).for_each(|thread| drop(scope.spawn(move || work(thread))));
+            for thread in 0..threads {
+                scope.spawn(move || work(thread));
+            }
             sleep(Duration::from_millis(bench.pick(300, 50)));
             let (before, begun) = (done.load(Relaxed), Instant::now());
             let server = bench.work_in(Duration::from_millis(bench.pick(4_000, 150)));

@@ -127,9 +127,10 @@ pub fn url(u: &mut Unstructured) -> Result<Text> {
     }
     let mut url = Vec::new();
     for _ in 0..u.int_in_range(0..=10u8)? {
-        match u.ratio(1, 8)? {
-            true => url.extend(bytes(u)?),
-            false => url.extend_from_slice(u.choose(&PARTS)?.as_bytes()),
+        if u.ratio(1, 8)? {
+            url.extend(bytes(u)?);
+        } else {
+            url.extend_from_slice(u.choose(&PARTS)?.as_bytes());
         }
     }
     Ok(Text::from_bytes(url))

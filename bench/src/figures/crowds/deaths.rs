@@ -23,7 +23,9 @@ impl Bench {
     /// Kills the first `count` processes. Returns the time until the next one gets the lock.
     fn kill(workers: &mut Vec<Worker>, count: usize) -> u64 {
         let begin = now();
-        workers[..count].iter().for_each(|worker| worker.signal(libc::SIGKILL));
+        for worker in &workers[..count] {
+            worker.signal(libc::SIGKILL);
+        }
         workers.drain(..count);
         let granted: u64 = workers[0].json();
         granted.saturating_sub(begin)

@@ -61,7 +61,9 @@ impl Bench {
             let pinging = scope
                 .spawn(|| self.pings(Duration::from_millis(1), |_| over.load(Ordering::Relaxed)));
             let looking = scope.spawn(|| self.look(&name, &holder));
-            workers.iter_mut().for_each(Worker::go);
+            for worker in &mut workers {
+                worker.go();
+            }
             meter.settle(&name, count + 1);
             let took = begun.elapsed();
             let commands = meter.end(before).each(count).commands;
