@@ -83,7 +83,7 @@ impl Fault {
                 proxy.resume();
             }
             Self::Partition | Self::LateWaiter => proxy.hold(),
-            Self::Reset => proxy.cut(),
+            Self::Reset => proxy.cut_server_ends_first(),
             Self::HalfClose => proxy.cut_server_ends(),
             Self::Restart => server.restart(),
             Self::Replace => {

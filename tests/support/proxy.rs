@@ -164,19 +164,25 @@ impl Proxy {
         self.path.change(|state| state.silenced = state.connections.len());
     }
 
-    /// Closes both ends of all connections, also during a silence.
+    /// Closes both ends of all connections, the client's first, also during a silence.
     pub fn cut(&self) {
         for ends in self.open_connections() {
             ends.close();
         }
     }
 
-    /// Closes the server's end of all connections, and never lets their clients know.
-    pub fn cut_server_ends(&self) {
-        self.silence_open_connections();
+    /// Closes the server's end of all connections. The client's end follows when the proxy has read that end, as after a close by
+    /// the server. So the server can grant a lock again before its holder knows of the loss.
+    pub fn cut_server_ends_first(&self) {
         for ends in self.open_connections() {
             let _ = ends.server.shutdown(Shutdown::Both);
         }
+    }
+
+    /// Closes the server's end of all connections, and never lets their clients know.
+    pub fn cut_server_ends(&self) {
+        self.silence_open_connections();
+        self.cut_server_ends_first();
     }
 
     fn open_connections(&self) -> Vec<Arc<Ends>> {
