@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::process::Stdio;
 
+use crate::observers::has_refused;
 use crate::portalock;
 use crate::process::{LONG, Running};
 use crate::support::{Server, wait_until};
@@ -77,6 +78,8 @@ fn a_former_leader_waits_for_a_late_password() {
         server.run::<()>(&["ACL", "SETUSER", "own", "resetpass", ">new"]);
         server.run::<()>(&["CLIENT", "KILL", "USER", "own"]);
         candidate.await_err("campaigns again");
+        assert!(wait_until(LONG, || has_refused(&server, "own")), "the run does not log in again");
+        // The new password comes late: the run's next attempts are refused too.
         std::thread::sleep(std::time::Duration::from_millis(500));
         std::fs::write(&file, "new").unwrap();
         await_term(&candidate, 2);

@@ -1,5 +1,7 @@
 //! What `holders`, `list`, `wait`, `leader` and `evict` say of semaphores, and of members that stand still.
 
+use std::collections::HashMap;
+
 use serde_json::Value;
 
 use crate::portalock;
@@ -55,32 +57,53 @@ fn a_leader_that_stands_still_is_unclear() {
     watcher.await_out("paused");
 }
 
+/// Whether the server has refused a login or a command of this user.
+pub fn has_refused(server: &Server, user: &str) -> bool {
+    let log: Vec<HashMap<String, redis::Value>> = server.run(&["ACL", "LOG"]);
+    log.iter().any(|entry| entry["username"] == redis::Value::BulkString(user.into()))
+}
+
 #[test]
 fn observers_wait_for_a_password_that_comes_late() {
     needs!(Users);
     let server = Server::with(&[]);
+    // Each observer has a user of its own, so that the server's log shows which one was refused.
+    let users = ["waiting", "watching"];
     let set_password = |password| {
-        server.run_acl(&[
-            "ACL",
-            "SETUSER",
-            "app",
-            "on",
-            "resetpass",
-            password,
-            "~*",
-            "&*",
-            "+@all",
-        ]);
+        for user in users {
+            server.run_acl(&[
+                "ACL",
+                "SETUSER",
+                user,
+                "on",
+                "resetpass",
+                password,
+                "~*",
+                "&*",
+                "+@all",
+            ]);
+        }
     };
     set_password(">secret");
     let job = holder(&server, &["job"]);
-    let url = server.tcp_url().replace("://", "://app:secret@");
-    let observer = |words: &[&str]| portalock(&server).args(&["--url", &url]).args(words).start();
-    let (waiting, watching) =
-        (observer(&["wait", "job"]), observer(&["holders", "--watch", "job"]));
-    assert!(wait_until(LONG, || watching.out().matches("held").count() == 2));
+    let observer = |user: &str, words: &[&str]| {
+        let url = server.tcp_url().replace("://", &format!("://{user}:secret@"));
+        portalock(&server).args(&["--url", &url]).args(words).start()
+    };
+    let subscriptions = || server.command_counts()["subscribe"];
+    let before = subscriptions();
+    let waiting = observer("waiting", &["wait", "job"]);
+    // `wait` outlasts a fault only after a complete check. Each check subscribes to a few channels.
+    assert!(wait_until(LONG, || subscriptions() >= before + 6));
+    let watching = observer("watching", &["holders", "--watch", "job"]);
+    assert!(wait_until(LONG, || watching.out().matches("held").count() >= 2));
     set_password(">other");
-    std::thread::sleep(std::time::Duration::from_millis(1_500));
+    // A connection keeps its login, so only a new one meets the other password.
+    for user in users {
+        server.run::<()>(&["CLIENT", "KILL", "USER", user]);
+    }
+    let are_refused = || users.iter().all(|user| has_refused(&server, user));
+    assert!(wait_until(LONG, are_refused), "an observer does not log in again");
     set_password(">secret");
     job.signal(libc::SIGTERM);
     watching.await_out("free");
