@@ -246,6 +246,7 @@ impl Chaos {
         }
         self.disconnects_all("server restarted");
         self.server.kill();
+        // The length of the outage.
         std::thread::sleep(Duration::from_millis(self.dice.below(300)));
         self.disconnects_all("server restarted");
         self.server.restart();

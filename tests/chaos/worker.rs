@@ -90,6 +90,7 @@ fn run_section(lock: &Lock, checker: &Connection, dice: &mut Dice) {
     let begun = Instant::now();
     if let Err(error) = lock.acquire(wait) {
         checker.ask(&format!("failed {:?}", error.status()));
+        // Paces the attempts during a fault.
         return std::thread::sleep(Duration::from_millis(dice.below(50)));
     }
     let Some(token) = lock.fencing_token() else {
@@ -101,6 +102,7 @@ fn run_section(lock: &Lock, checker: &Connection, dice: &mut Dice) {
     let name = lock.client_name().unwrap_or_default();
     checker.ask(&format!("enter {token} {} {name}", begun.elapsed().as_millis()));
     for _ in 0..dice.below(4) {
+        // The work before a write.
         std::thread::sleep(Duration::from_micros(dice.below(4_000)));
         if !lock.is_held() {
             break;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use portalock::{LossReason, Mode, Status};
 
 use crate::support::cluster::{Cluster, slot_of};
-use crate::support::locks::{come_in_order, lone_locks};
+use crate::support::locks::{census, come_in_order, lone_locks};
 use crate::support::nowhere::closed_port;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -113,7 +113,7 @@ fn readers_share_and_a_writer_does_not() {
     assert_eq!(writer.try_acquire().unwrap_err().status(), Status::Locked);
     thread::scope(|scope| {
         let waiting = scope.spawn(|| writer.acquire(wait(LONG)));
-        thread::sleep(Duration::from_millis(200));
+        assert!(wait_until(LONG, || census(&url, "}read") == (2, 1)), "the writer does not wait");
         for reader in &readers {
             reader.release().unwrap();
         }

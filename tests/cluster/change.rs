@@ -220,6 +220,7 @@ fn acquires_succeed_while_their_slot_moves() {
             for turn in 0..30 {
                 let (from, to) = (turn % 2, (turn + 1) % 2);
                 cluster.move_slot(&name, from, to);
+                // Paces the moves, so that acquires also succeed between them.
                 thread::sleep(Duration::from_millis(50));
             }
         }));

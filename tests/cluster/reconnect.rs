@@ -87,7 +87,7 @@ fn exclusion_and_holds_outlive_the_move_of_a_slot() {
     for hold in &released {
         hold.release();
     }
-    // Each holder meets the move with a renewal.
+    // The move lasts for the time between two renewals, so that each holder meets it with one.
     thread::sleep(PATIENT / 4);
     for hold in kept.iter().chain(&reset) {
         hold.is_kept();

@@ -3,10 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
-use portalock::{Lock, LockOptions, Result, Status};
+use portalock::{Client, Lock, LockOptions, Result, Status};
 
 use crate::support::cluster::Cluster;
-use crate::support::locks::sharing_client;
+use crate::support::locks::{sharing_client, waiting_in};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, lone_lock, wait};
 
@@ -22,10 +22,15 @@ fn patient() -> LockOptions {
     options
 }
 
-/// Begins an acquire, and cancels it when `meanwhile` returns.
-fn cancelled(lock: &Lock, meanwhile: impl FnOnce()) -> Result<()> {
+/// How long an acquire waits for a stopped node before it is cancelled. A much shorter silence does not make the client doubt
+/// its slot map.
+const SILENCE: Duration = Duration::from_millis(500);
+
+/// Begins the only acquire of a client. Calls `meanwhile` when the acquire runs, and cancels it afterwards.
+fn cancelled(client: &Client, lock: &Lock, meanwhile: impl FnOnce()) -> Result<()> {
     thread::scope(|scope| {
         let acquire = scope.spawn(|| lock.acquire(wait(LONG)));
+        assert!(wait_until(LONG, || waiting_in(client) == 1 || acquire.is_finished()));
         meanwhile();
         while !acquire.is_finished() {
             lock.cancel();
@@ -50,7 +55,7 @@ fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
         let connections = client.stats().unwrap().connections;
         for _ in 0..10 {
             assert!(wait_until(LONG, || cluster.members(cluster.home_of("jobs"), "jobs") == 1));
-            let cancel = cancelled(&other, || assert!(wait_until(LONG, is_queued)));
+            let cancel = cancelled(&client, &other, || assert!(wait_until(LONG, is_queued)));
             assert_eq!(cancel.unwrap_err().status(), Status::Cancelled);
             // The observer asks too. A client that has discarded the map asks at its next acquire.
             let before = surveys(&cluster.nodes);
@@ -88,7 +93,8 @@ fn a_cancel_at_a_silent_node_leads_the_next_acquire_to_the_new_master() {
     needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let (name, url) = (cluster.name_at(0, "jobs"), cluster.url_of(&[1, 2]));
-    let lock = lone_lock(&url, &name);
+    let client = client(&url);
+    let lock = lock(&client, &name);
     lock.acquire(wait(LONG)).unwrap();
     lock.release_wait(LONG).unwrap();
     assert!(wait_until(LONG, || cluster.follows_at_once(0, 3)));
@@ -96,7 +102,7 @@ fn a_cancel_at_a_silent_node_leads_the_next_acquire_to_the_new_master() {
     cluster.await_master(3, &[1, 2, 3]);
     let before = surveys(&cluster.nodes[1..]);
     for _ in 0..2 {
-        let _ = cancelled(&lock, || thread::sleep(Duration::from_millis(500)));
+        let _ = cancelled(&client, &lock, || thread::sleep(SILENCE));
     }
     assert!(wait_until(LONG, || surveys(&cluster.nodes[1..]) > before));
 }
@@ -114,7 +120,7 @@ fn a_stalled_master_costs_the_locks_of_the_others_no_question_and_no_connection(
         pair(&healthy);
         pair(&stalled);
         cluster.nodes[2].stop();
-        let error = cancelled(&stalled, || thread::sleep(Duration::from_millis(500))).unwrap_err();
+        let error = cancelled(&client, &stalled, || thread::sleep(SILENCE)).unwrap_err();
         assert_eq!(error.status(), Status::Cancelled);
         let costs = || (surveys(&cluster.nodes[..2]), client.stats().unwrap().connections);
         let before = costs();

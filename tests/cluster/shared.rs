@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, Lock, LockOptions, LossReason, Mode, Status};
 
 use crate::support::cluster::{Cluster, is_up};
-use crate::support::locks::sharing_client;
+use crate::support::locks::{sharing_client, spawn_waiter, waiting_in};
 use crate::support::timing::is_exact;
 use crate::support::wait_until;
 use crate::{LONG, lock, lone_lock, wait, watch};
@@ -112,8 +112,8 @@ fn readers_and_a_waiter_on_one_membership_notice_the_move() {
         reader.acquire_mode(Mode::Shared, wait(LONG)).unwrap();
     }
     thread::scope(|scope| {
-        let written = scope.spawn(|| writer.acquire(wait(LONG)));
-        thread::sleep(Duration::from_millis(100));
+        let written =
+            spawn_waiter(scope, || waiting_in(&client) == 1, || writer.acquire(wait(LONG)));
         assert_eq!(cluster.members(0, &name), 1);
         cluster.move_slot(&name, 0, 1);
         written.join().unwrap().expect("the writer did not find the new master");
@@ -273,6 +273,7 @@ fn one_health_check_covers_all_locks_with_the_documented_rule() {
     let locks: Vec<_> = (0..30).map(hold).collect();
     let published = || cluster.nodes[0].command_counts().get("spublish").copied().unwrap_or(0);
     let (begun, before) = (Instant::now(), published());
+    // The checks of six intervals are counted.
     thread::sleep(Duration::from_millis(3_200));
     assert!(is_exact() || wait_until(LONG, || published() >= before + 2));
     let checks = published() - before;
@@ -311,6 +312,7 @@ fn a_storm_of_acquires_succeeds_while_slots_move() {
             for turn in 0..24 {
                 let (from, to) = (turn / 2 % 2, (turn / 2 + 1) % 2);
                 cluster.move_slot(&names[turn % 2], from, to);
+                // Paces the moves, so that acquires also succeed between them.
                 thread::sleep(Duration::from_millis(40));
             }
         }));

@@ -60,6 +60,7 @@ fn the_advised_max_pause_keeps_a_leader_through_a_restart_and_its_first_step_kee
     let begun = Instant::now();
     estate.servers[0].kill();
     let _ = std::fs::remove_file(estate.servers[0].dir().join("dump.rdb"));
+    // The server stays down for a while, as in a real restart.
     std::thread::sleep(Duration::from_millis(1_500));
     estate.servers[0].restart();
     let outage = begun.elapsed();

@@ -56,7 +56,7 @@ fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
         let proxy = Proxy::editing(server.port(), move |piece| {
             if piece.connection > 0 {
                 if piece.is_request() && std::mem::take(&mut is_new) {
-                    // A run that does not wait has ended by then.
+                    // Delays the removal, so that a run that does not wait for it ends first.
                     std::thread::sleep(Duration::from_millis(100));
                 }
             } else if piece.is_reply() {

@@ -2,7 +2,6 @@
 
 use std::io::{PipeReader, Write};
 use std::process::{Child, Command};
-use std::time::Duration;
 
 use crate::portalock;
 use crate::process::{LONG, await_end, in_new_session};
@@ -109,6 +108,16 @@ fn the_lock_is_kept_while_stderr_is_blocked() {
     assert!(holder.child.try_wait().unwrap().is_none());
 }
 
+/// Whether a thread of this process sleeps in a write to standard error.
+fn is_blocked_on_stderr(pid: u32) -> bool {
+    // The file has the number and the arguments of the system call in which a thread sleeps.
+    let write = format!("{} 0x2 ", libc::SYS_write);
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+    let mut calls =
+        threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("syscall")));
+    calls.any(|call| call.starts_with(&write))
+}
+
 #[test]
 fn a_paused_terminal_does_not_delay_the_command() {
     let server = Server::start();
@@ -127,9 +136,8 @@ fn a_paused_terminal_does_not_delay_the_command() {
     );
     terminal.await_shown("1 of 1 in the queue");
     terminal.type_in("\x13");
-    // Until the pause has blocked a drawing.
-    terminal.read(Duration::from_millis(100));
-    std::thread::sleep(Duration::from_millis(1500));
+    let is_blocked = || is_blocked_on_stderr(terminal.child.id());
+    assert!(wait_until(LONG, is_blocked), "the pause blocks no update of the status line");
     drop(holder);
     await_pid(&pid_file(&dir));
     assert!(wait_until(LONG, || server.members("x") == 0));

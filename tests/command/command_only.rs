@@ -6,6 +6,9 @@ use crate::support::Server;
 
 const WORKER: &str = "trap 'echo terminated; exit' TERM; trap 'echo finished; exit' USR1; echo in; while :; do sleep 0.01; done";
 
+/// Ends the worker after a time in which a wrong signal would have reached it.
+const FINISH_LATE: &str = "sleep 0.3; kill -USR1 $!; wait";
+
 fn start(server: &Server, handler: &str) -> Running {
     start_with(server, "--signal-command-only", handler)
 }
@@ -23,10 +26,9 @@ fn start_with(server: &Server, option: &str, handler: &str) -> Running {
 fn a_worker_gets_no_signal_before_the_command_has_ended() {
     let server = Server::start();
     for signal in [libc::SIGTERM, libc::SIGHUP] {
-        for (handler, out) in [
-            ("sleep 0.3; kill -USR1 $!; wait; exit 3", "in\nfinished\n"),
-            ("exit 3", "in\nterminated\n"),
-        ] {
+        for (handler, out) in
+            [(&*format!("{FINISH_LATE}; exit 3"), "in\nfinished\n"), ("exit 3", "in\nterminated\n")]
+        {
             let run = start(&server, handler);
             run.signal(signal);
             let ended = run.wait();
@@ -39,7 +41,7 @@ fn a_worker_gets_no_signal_before_the_command_has_ended() {
 fn with_on_lost_stop_a_worker_gets_no_signal_before_the_command_has_ended() {
     let server = Server::start();
     for (handler, out) in
-        [("sleep 0.3; kill -USR1 $!; wait; exit", "in\nfinished\n"), ("exit", "in\nterminated\n")]
+        [(&*format!("{FINISH_LATE}; exit"), "in\nfinished\n"), ("exit", "in\nterminated\n")]
     {
         let run = start_with(&server, "--on-lost=stop", handler);
         assert_eq!(portalock(&server).args(&["evict", "x"]).code(), 0);

@@ -75,6 +75,7 @@ fn the_recommended_nightly_lines_run_the_job_once_after_an_outage() {
     for hosts in pairs {
         let out = || hosts.iter().map(Running::out).collect::<String>();
         assert!(crate::support::wait_until(crate::process::LONG, || !out().is_empty()));
+        // The other host must not run the job too.
         std::thread::sleep(std::time::Duration::from_secs(1));
         assert_eq!(out(), "ran\n");
     }

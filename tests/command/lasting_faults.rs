@@ -55,6 +55,7 @@ fn only_a_fault_that_blocks_a_wait_is_reported_and_only_once() {
     for waiting in blocked.iter().chain([&watcher]) {
         waiting.await_err("keeps trying");
     }
+    // No report may be repeated.
     std::thread::sleep(Duration::from_millis(1_500));
     for said in blocked.iter().map(Running::err) {
         // On a busy machine the ping may fail too, and the run then reports the fault at once.

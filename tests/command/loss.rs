@@ -2,15 +2,25 @@
 
 use std::time::Instant;
 
+use tempfile::NamedTempFile;
+
+use crate::orphans::child_of;
 use crate::portalock;
 use crate::process::{LONG, Running, await_end};
+use crate::support::locks::client;
 use crate::support::reconnect::settled;
-use crate::support::{Server, field, is_alive, wait_until};
+use crate::support::{Server, field, is_alive, process_state, wait_until};
 
 /// Scripts for the command.
 const STUBBORN: &str = "trap 'echo told' TERM; echo in; while :; do sleep 0.01; done";
 const POLITE: &str = "trap 'echo told; exit 3' TERM; echo in; while :; do sleep 0.01; done";
-const BRIEF: &str = "trap 'echo told' TERM; echo in; sleep 1; echo done; exit 4";
+
+/// Returns a script for a command that outlives SIGTERM, and a file whose removal lets the command finish.
+fn gated_script() -> (String, NamedTempFile) {
+    let gate = NamedTempFile::new().unwrap();
+    let wait = format!("while [ -e '{}' ]; do sleep 0.01; done", gate.path().display());
+    (format!("trap 'echo told' TERM; echo in; {wait}; echo done; exit 4"), gate)
+}
 
 /// A run that loses the lock while its command runs.
 fn run_and_lose(server: &Server, words: &[&str], script: &str) -> Running {
@@ -33,8 +43,17 @@ fn a_loss_ends_the_command() {
 #[test]
 fn with_reconnect_the_command_outlives_the_connection() {
     let server = settled();
-    let ended =
-        run_and_lose(&server, &["--reconnect", "--fence-clock", "--fence-expiry=1h"], BRIEF).wait();
+    let (script, gate) = gated_script();
+    let running =
+        run_and_lose(&server, &["--reconnect", "--fence-clock", "--fence-expiry=1h"], &script);
+    let observer = client(&server.url());
+    let is_back = || {
+        let members = observer.members("x", LONG).unwrap_or_default();
+        members.iter().any(|member| !member.away && member.holder.mode.is_some())
+    };
+    assert!(wait_until(LONG, is_back), "the holder does not return: {}", running.err());
+    drop(gate);
+    let ended = running.wait();
     assert_eq!((ended.code(), ended.out.as_str()), (4, "in\ndone\n"));
     assert_eq!(server.run::<Vec<String>>(&["KEYS", "x-*"]), ["x-fence"]);
     assert!(server.run::<i64>(&["TTL", "x-fence"]) > 3_000);
@@ -92,7 +111,7 @@ fn a_command_that_ignores_sigterm_is_killed() {
 fn children_of_the_command_are_killed_too() {
     let server = Server::start();
     // The shell ends at once. Its child ignores SIGTERM, and is killed.
-    let script = "(trap '' TERM; exec sleep 60) & echo child $! end; sleep 0.3; echo in; wait";
+    let script = r#"sh -c 'trap "" TERM; echo child $$ end; echo in; exec sleep 60' & wait"#;
     let running = run_and_lose(&server, &["--grace=0.5"], script);
     let child = running.out().split("child ").nth(1).unwrap().split(' ').next().unwrap().to_owned();
     let child = child.parse().unwrap();
@@ -111,17 +130,23 @@ fn a_loss_ends_a_stopped_command() {
 #[test]
 fn on_lost_term_does_not_kill_the_command() {
     let server = Server::start();
-    let ended = run_and_lose(&server, &["--on-lost=term", "--grace=0"], BRIEF).wait();
+    let (script, gate) = gated_script();
+    let running = run_and_lose(&server, &["--on-lost=term", "--grace=0"], &script);
+    running.await_out("told");
+    drop(gate);
+    let ended = running.wait();
     assert_eq!((ended.code(), ended.out.as_str()), (75, "in\ntold\ndone\n"));
 }
 
 #[test]
 fn on_lost_ignore_lets_the_command_finish() {
     let server = Server::start();
-    let running = run_and_lose(&server, &["--on-lost", "ignore"], BRIEF);
+    let (script, gate) = gated_script();
+    let running = run_and_lose(&server, &["--on-lost", "ignore"], &script);
     running.await_err("goes on without the lock");
     // Meanwhile another run can have the lock, as --on-lost=ignore allows.
     assert_eq!(portalock(&server).args(&["run", "-n", "x", "true"]).code(), 0);
+    drop(gate);
     let ended = running.wait();
     assert_eq!((ended.code(), ended.out.as_str()), (4, "in\ndone\n"));
 }
@@ -235,11 +260,16 @@ fn a_child_in_a_process_group_of_its_own_is_ended() {
 #[test]
 fn a_second_signal_during_the_grace_period_kills_the_rest() {
     let server = Server::start();
-    let script =
-        "(trap '' TERM; trap 'echo heard' HUP; echo in; while :; do sleep 0.05; done) & wait";
+    let script = "echo $$; (trap '' TERM; trap 'echo heard' HUP; echo in; while :; do sleep 0.05; done) & wait";
     let running = run_and_lose(&server, &["--grace=300"], script);
     running.await_err("portalock ends the command");
-    std::thread::sleep(std::time::Duration::from_millis(500));
+    // Only signals after the command's end count. The guard collects the command and then reports that to portalock, so
+    // portalock knows of the end when first the guard and then portalock sleep again.
+    let command = running.out().lines().next().unwrap().parse().unwrap();
+    assert!(wait_until(LONG, || process_state(command).is_none()));
+    for pid in [child_of(running.pid()).unwrap(), running.pid()] {
+        assert!(wait_until(LONG, || process_state(pid) == Some('S')));
+    }
     running.signal(libc::SIGHUP);
     running.await_out("heard");
     running.signal(libc::SIGTERM);

@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::Instant;
 
 use crate::portalock;
-use crate::process::{LONG, Program};
+use crate::process::{LONG, Program, await_end};
 use crate::support::timing::at_most;
-use crate::support::{Server, skip, wait_until};
+use crate::support::{Server, signal, skip, wait_until};
 
 /// Leaves thirty orphans behind, which end at once.
 const LEAVE: &str =
@@ -101,10 +101,15 @@ fn children_that_end_during_the_wait_do_not_stay_zombies() {
     holder.await_out("in");
     let mut shell = Program::new("/bin/sh");
     shell.env("PORTALOCK_URL", &server.url());
-    let script = "sleep 0.3 & sleep 0.3 & exec \"$0\" run -w 20 x true";
+    let script = "sleep 60 & echo $!; sleep 60 & echo $!; exec \"$0\" run -w 20 x true";
     let waiter = shell.args(&["-c", script, env!("CARGO_BIN_EXE_portalock")]).start();
     assert!(wait_until(LONG, || server.members("x") == 2));
-    std::thread::sleep(std::time::Duration::from_millis(500));
+    let children: Vec<i32> = waiter.out().lines().map(|pid| pid.parse().unwrap()).collect();
+    assert_eq!(children.len(), 2);
+    for child in children {
+        signal(child, libc::SIGKILL);
+        await_end(child);
+    }
     assert!(wait_until(LONG, || zombies(waiter.pid()) == 0));
     drop(holder);
     assert_eq!(waiter.wait().code(), 0);

@@ -157,6 +157,7 @@ fn an_eviction_ends_a_period_with_or_without_its_process() {
     let first = run(portalock(&server), &format!("{words} --label own cron"), "echo in");
     first.await_out("in");
     first.signal(libc::SIGKILL);
+    // The session timeout passes.
     std::thread::sleep(Duration::from_millis(2_500));
     evict("cron");
 }
@@ -207,6 +208,7 @@ fn a_loss_after_the_job_does_not_change_its_status() {
 #[test]
 fn a_server_that_is_slow_at_the_end_of_the_job_does_not_shorten_the_least_hold() {
     let server = Server::start();
+    // The server stands still from 1 s before the job's end until 1.5 s after it.
     let stop = format!("kill -STOP {}; sleep 1; echo done", server.pid());
     let mut first = run(portalock(&server), "--hold-at-least 1m cron", &stop);
     first.await_out("done");

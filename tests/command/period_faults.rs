@@ -1,6 +1,8 @@
 //! `--hold-at-least` when the server cannot show a period, loses it, or stores one whose job does not start.
 
-use std::sync::{Arc, Mutex};
+use std::net::Shutdown;
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use crate::portalock;
 use crate::process::{Ended, LONG, Running, await_end};
@@ -42,11 +44,14 @@ fn no_job_runs_again_while_the_server_loads_its_period() {
     assert!(!has_run(&server));
 }
 
-/// Starts a run, and returns when the server has its command for the period, but has not executed it.
-fn storing(server: &Server) -> Running {
+/// Starts a run, and returns when the server has its command for the period, but has not executed it. The receiver gets a message
+/// when the end of that command's connection has reached the run's socket.
+fn storing(server: &Server) -> (Running, Receiver<()>) {
     // An earlier pause would hold up the test message of the new connection.
     let admin = Arc::new(Mutex::new(Some(server.connection())));
     let unused = admin.clone();
+    let storing_connection = Arc::new(OnceLock::new());
+    let (sender, closed) = channel();
     let proxy = Proxy::editing(server.port(), move |piece| {
         // Only the script that stores a period has this command.
         if piece.is_request()
@@ -54,6 +59,12 @@ fn storing(server: &Server) -> Running {
             && let Some(mut admin) = admin.lock().unwrap().take()
         {
             redis::cmd("CLIENT").arg(&["PAUSE", "60000", "WRITE"]).exec(&mut admin).unwrap();
+            storing_connection.set(piece.connection).unwrap();
+        }
+        if piece.is_reply() && piece.is_last && storing_connection.get() == Some(&piece.connection)
+        {
+            let _ = piece.to.shutdown(Shutdown::Both);
+            let _ = sender.send(());
         }
     });
     let run = cron(server, &["-n", "--url", &proxy.url()]);
@@ -61,20 +72,19 @@ fn storing(server: &Server) -> Running {
     let is_paused_script =
         |line: &String| line.contains("cmd=eval") && field(line, "flags").contains('b');
     assert!(wait_until(LONG, || server.clients().iter().any(is_paused_script)));
-    run
+    (run, closed)
 }
 
 #[test]
 fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
     needs!(WritePause, Resp3);
     let server = Server::start();
-    let first = storing(&server);
+    let (first, closed) = storing(&server);
     crate::support::stop(first.pid());
     server.run::<()>(&["CLIENT", "UNPAUSE"]);
     assert!(wait_until(LONG, || server.run(&["EXISTS", "report-lock-hold"])));
     assert!(server.kill_client(&server.member("report").unwrap()));
-    // The end of the connection has to pass the server's I/O threads and the proxy.
-    std::thread::sleep(std::time::Duration::from_millis(500));
+    closed.recv_timeout(LONG).expect("the end of the connection does not reach the run");
     first.signal(libc::SIGCONT);
     let ended = first.wait();
     assert!(ended.code() == 75 && ended.out.is_empty(), "{ended:?}");
@@ -85,7 +95,7 @@ fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
 fn a_signal_while_the_period_is_stored_leaves_the_job_to_another_host() {
     needs!(WritePause, Resp3);
     let server = Server::start();
-    let first = storing(&server);
+    let (first, _) = storing(&server);
     first.signal(libc::SIGTERM);
     // The second one is the removal.
     let waiting = || server.clients().iter().filter(|line| line.contains("cmd=eval")).count();

@@ -203,6 +203,7 @@ fn a_waiter_for_a_permit_reports_a_problem_once() {
     assert!(wait_until(LONG, || server.members("gpu-permit-3") == 2));
     server.kill();
     waiter.await_err("keeps trying");
+    // No other permit may repeat the report.
     std::thread::sleep(Duration::from_millis(300));
     let said = waiter.err();
     assert_eq!(said.lines().count(), said.lines().collect::<BTreeSet<_>>().len(), "{said}");

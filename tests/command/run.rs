@@ -121,11 +121,15 @@ fn readers_run_together_and_a_writer_runs_alone() {
 #[test]
 fn a_waiter_runs_after_the_holder() {
     let server = Server::start();
-    let holder = portalock(&server).args(&["run", "x", "-c", "echo in; sleep 1"]).start();
+    let mut holder = portalock(&server).args(&["run", "x", "-c", "echo in; cat"]);
+    holder.command().stdin(std::process::Stdio::piped());
+    let mut holder = holder.start();
     holder.await_out("in");
     let waiter = portalock(&server).args(&["run", "-v", "-w", "20", "x", "echo", "ran"]).start();
     waiter.await_err("acquiring \"x\", exclusive");
+    server.await_waiters("x", 1);
     assert_eq!(waiter.out(), "");
+    drop(holder.input());
     assert_eq!(holder.wait().code(), 0);
     let ended = waiter.wait();
     assert_eq!((ended.code(), ended.out.as_str()), (0, "ran\n"));

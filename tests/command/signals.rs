@@ -91,13 +91,16 @@ fn a_signal_ends_the_wait() {
 #[test]
 fn a_signal_that_is_ignored_at_the_start_stays_ignored() {
     let server = Server::start();
-    let script = "trap '' HUP; exec \"$0\" run x -c 'echo in; sleep 0.5; echo out'";
+    // The command waits until the signal is sent, and then for a time in which the signal must not end it.
+    let script = "trap '' HUP; exec \"$0\" run x -c 'echo in; cat; sleep 0.5; echo out'";
     let mut program = crate::process::Program::new("/bin/sh").args(&["-c", script]);
     program.env("PORTALOCK_URL", &server.url());
-    let running = program.arg(env!("CARGO_BIN_EXE_portalock")).start();
+    program.command().stdin(std::process::Stdio::piped());
+    let mut running = program.arg(env!("CARGO_BIN_EXE_portalock")).start();
     running.await_out("in");
     // portalock has replaced the shell and ignores SIGHUP. So does the command.
     running.signal(libc::SIGHUP);
+    drop(running.input());
     let ended = running.wait();
     assert_eq!((ended.code(), ended.out.as_str()), (0, "in\nout\n"));
 }
@@ -212,10 +215,15 @@ fn the_command_dies_with_portalock() {
 #[test]
 fn with_on_lost_ignore_the_command_outlives_portalock() {
     let server = Server::start();
-    let (running, pid) = busy(&server, &["--on-lost=ignore"], "sleep 1; echo done");
+    // The command runs while this file exists, and then for a time in which nothing may end it.
+    let gate = tempfile::NamedTempFile::new().unwrap();
+    let path = gate.path().display();
+    let script = format!("while [ -e '{path}' ]; do sleep 0.01; done; sleep 1; echo done");
+    let (running, pid) = busy(&server, &["--on-lost=ignore"], &script);
     running.signal(libc::SIGKILL);
     // The lock is free although the command still runs.
     assert_eq!(portalock(&server).args(&["run", "-w", "10", "x", "true"]).code(), 0);
+    drop(gate);
     running.await_out("done");
     await_end(pid);
 }

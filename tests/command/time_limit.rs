@@ -81,6 +81,7 @@ fn a_longer_period_and_its_lingering_outlast_the_limit() {
         .map(|(words, job)| start(&server, &format!("--grace 0 --hold-at-least 1h {words}"), job));
     await_end(job_of(&hung));
     assert_eq!(unlingering.wait().code(), 75);
+    // The runs that linger must not leave after their limit.
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(["a", "b", "c"].map(|name| server.members(name)), [1, 1, 0]);
     assert_eq!(brief.err(), "");

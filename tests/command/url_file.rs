@@ -35,6 +35,7 @@ fn only_a_run_with_reconnect_warns_and_once_for_each_step_towards_max_pause() {
         assert!(wait_until(LONG, || warnings() == count), "{}", reconnecting.err());
     }
     replace(&file, &format!("{url}?max_pause=8.0&client_name=other"));
+    // The same times in another spelling must cause no warning when the runs read the file again.
     std::thread::sleep(Duration::from_millis(1_500));
     assert_eq!(warnings(), 2, "{}", reconnecting.err());
     assert!(!plain.err().contains(WARNING), "{}", plain.err());

@@ -62,6 +62,7 @@ fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> Part {
         }
         let connection = lock.client_name();
         count(kind, "1");
+        // The work in the section.
         std::thread::sleep(Duration::from_micros(dice.below(10_000)));
         count(kind, "-1");
         let is_held = lock.is_held();
@@ -70,6 +71,7 @@ fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> Part {
             Err(error) => part.lost.push((connection, error)),
         }
         part.served += 1;
+        // The work between two sections.
         std::thread::sleep(Duration::from_millis(dice.below(400)));
     }
     part

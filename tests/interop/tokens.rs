@@ -1,9 +1,9 @@
 //! Fencing tokens rise across processes, crashes and versions, because all draw from one counter.
 
-use crate::LONG;
 use crate::peers::Version;
-use crate::support::Server;
 use crate::support::worker::Worker;
+use crate::support::{Server, wait_until};
+use crate::{LONG, ms};
 
 const NAME: &str = "fenced";
 
@@ -43,7 +43,8 @@ fn tokens_rise_while_both_libraries_wait_in_turn() {
         assert!(drawn > last, "{drawn} after {last}");
         last = drawn;
         workers[waiter].tell("x 20000");
-        std::thread::sleep(crate::ms(400));
+        assert!(wait_until(LONG, || server.members(NAME) == 2), "round {round}: nobody waits");
+        assert!(workers[waiter].is_silent(ms(400)), "round {round}: both hold");
         workers[holder].expect("r", "released");
         workers[waiter].await_line("got x", LONG * 2);
     }

@@ -1,6 +1,7 @@
 //! portalock sends only pings on the lock channel. Any other message kills the reader thread of portalocker 3.2.0.
 
-use std::time::{Duration, Instant};
+use std::thread::JoinHandle;
+use std::time::Instant;
 
 use portalock::{Client, Mode, Wait};
 
@@ -28,7 +29,7 @@ fn a_holder_of_3_2_0_survives_an_hour_of_portalock_traffic() {
     });
     println!("3600 rounds in {:?}", begun.elapsed());
 
-    let heard = listener.heard();
+    let heard = listener.heard(&server);
     assert!(heard.len() > 1_000, "only {} messages", heard.len());
     for payload in &heard {
         let value: serde_json::Value = serde_json::from_str(payload).expect(payload);
@@ -54,6 +55,7 @@ fn fail_to_acquire(client: &Client, number: usize, rounds: usize) {
             2 => client.holders(NAME, LONG).map(drop).and(lock.try_acquire()),
             3 => std::thread::scope(|scope| {
                 scope.spawn(|| {
+                    // Part of the load: the cancel may meet any step of the acquire, or miss it.
                     std::thread::sleep(ms(5));
                     lock.cancel();
                 });
@@ -71,28 +73,37 @@ fn fail_to_acquire(client: &Client, number: usize, rounds: usize) {
 
 /// Records all messages on the lock channel with a pattern subscription, which does not count as a member.
 struct Listener {
-    messages: std::sync::mpsc::Receiver<String>,
+    thread: JoinHandle<Vec<String>>,
 }
 
 impl Listener {
+    /// A message on this channel ends the recording. The server delivers it after all earlier messages.
+    const END: &str = "end-of-recording";
+
     fn to(server: &Server) -> Self {
-        let (sender, messages) = std::sync::mpsc::channel();
+        let (sender, subscribed) = std::sync::mpsc::channel();
         let mut connection = server.connection();
-        std::thread::spawn(move || {
+        let thread = std::thread::spawn(move || {
             let mut pubsub = connection.as_pubsub();
+            pubsub.set_read_timeout(Some(LONG)).unwrap();
             pubsub.psubscribe("ol[d]").unwrap();
-            while let Ok(message) = pubsub.get_message() {
-                if sender.send(message.get_payload().unwrap_or_default()).is_err() {
-                    break;
+            pubsub.psubscribe(Self::END).unwrap();
+            sender.send(()).unwrap();
+            let mut heard = Vec::new();
+            loop {
+                let message = pubsub.get_message().unwrap();
+                if message.get_channel_name() == Self::END {
+                    return heard;
                 }
+                heard.push(message.get_payload().unwrap_or_default());
             }
         });
-        std::thread::sleep(Duration::from_millis(100));
-        Self { messages }
+        subscribed.recv_timeout(LONG).expect("the listener does not subscribe");
+        Self { thread }
     }
 
-    fn heard(&self) -> Vec<String> {
-        std::thread::sleep(Duration::from_millis(200));
-        self.messages.try_iter().collect()
+    fn heard(self, server: &Server) -> Vec<String> {
+        server.run::<()>(&["PUBLISH", Self::END, ""]);
+        self.thread.join().unwrap()
     }
 }

@@ -76,10 +76,13 @@ fn a_stopped_holder_is_replaced_while_portalockers_come_and_go() {
     let mut theirs: Vec<_> = (0..3).map(|_| V4_5_0.spawn(&server, "turns")).collect();
     holder.expect("x", "got x");
     holder.stop();
+    let subscriptions = || server.command_counts()["subscribe"];
+    let before = subscriptions();
     for worker in &mut theirs {
         worker.tell("x 20000");
     }
-    std::thread::sleep(ms(500));
+    // Each attempt of a portalocker subscribes to the lock channel, and to a channel for the pongs.
+    assert!(wait_until(LONG, || subscriptions() >= before + 2 * theirs.len() as u64));
     ours.tell("x 20000");
     let begun = Instant::now();
     let got_in = |worker: &Worker| worker.line(ms(5)).is_some_and(|said| said == "got x");

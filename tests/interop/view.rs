@@ -50,7 +50,6 @@ fn reaping_a_stopped_portalocker_spares_similar_lock_names() {
         assert_eq!((alive.alive, alive.killed), (1, 0));
 
         theirs.stop();
-        std::thread::sleep(ms(100));
         let error = client.holders("a", ms(500)).unwrap_err();
         assert_eq!(error.status(), Status::Unclear, "{error}");
         let reaped = client.reap_silent("a", ms(1_000)).unwrap();

@@ -143,6 +143,7 @@ fn a_killed_holder_in_any_language_is_replaced() {
     let mut dice = Dice::new();
     for left in (1..=OURS.len()).rev() {
         let (label, mut victim) = crew.workers.remove(dice.index(left));
+        // Paces the kills.
         std::thread::sleep(Duration::from_millis(dice.below(200)));
         kill_inside(&site, &label, &mut victim, &mut dice);
     }
@@ -159,6 +160,7 @@ fn kill_inside(site: &Site, label: &str, victim: &mut Worker, dice: &mut Dice) {
     loop {
         assert!(wait_until(LIMIT, is_inside), "{label} does not get the lock");
         let inside = VICTIMS_TASK.inside * 1_000;
+        // The stop meets any moment of the section.
         std::thread::sleep(Duration::from_micros(dice.below(inside)));
         victim.stop();
         if is_inside() {

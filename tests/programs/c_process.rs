@@ -14,7 +14,7 @@ use crate::support::locks::lone_lock;
 use crate::support::program::Program;
 use crate::support::timing::at_most;
 use crate::support::tls::{Authority, Secure};
-use crate::support::{Server, is_alive, signal, wait_until};
+use crate::support::{Server, is_alive, process_state, signal, wait_until};
 
 const LONG: Duration = Duration::from_secs(10);
 /// How long a lock may stay held after the death of its holder.
@@ -32,6 +32,22 @@ impl Drop for Orphan {
 impl Orphan {
     fn is_alive(&self) -> bool {
         is_alive(self.0)
+    }
+
+    /// Waits until a child of `tests/c/forks.c` has used the handles that it has inherited, or has started another program.
+    /// Only then does it sleep.
+    fn await_sleep(&self) {
+        assert!(
+            wait_until(LONG, || process_state(self.0) == Some('S')),
+            "the child does not sleep"
+        );
+    }
+
+    /// Kills the process, and waits until its descriptors are closed.
+    fn kill(self) {
+        let pid = self.0;
+        drop(self);
+        assert!(wait_until(LONG, || !is_alive(pid)), "the child does not end");
     }
 }
 
@@ -109,7 +125,7 @@ fn a_dead_parents_locks_are_free_while_the_child_lives() {
         let mut parent = Forker::start(&program, &server, way);
         assert_eq!(parent.line(), "ready");
         let child = parent.fork();
-        std::thread::sleep(Duration::from_millis(100));
+        child.await_sleep();
         assert_eq!(server.members("forks"), 1, "{way}");
         parent.kill();
         assert!(has_members(&server, 0), "{way}: still held");
@@ -153,8 +169,10 @@ fn the_parent_keeps_its_locks_when_the_child_dies() {
         }
         let mut parent = Forker::start(&program, &server, way);
         assert_eq!(parent.line(), "ready");
-        drop(parent.fork());
-        std::thread::sleep(Duration::from_millis(200));
+        if way == "waiting" {
+            server.await_waiters("forks", 1);
+        }
+        parent.fork().kill();
         if way == "waiting" {
             holder.release().unwrap();
             assert!(has_members(&server, 1));
@@ -214,7 +232,7 @@ fn forks_work_the_same_with_tls() {
         let mut parent = Forker::over_tls(&program, &secure, &authority, way);
         assert_eq!(parent.line(), "ready");
         let child = parent.fork();
-        std::thread::sleep(Duration::from_millis(100));
+        child.await_sleep();
         assert_eq!(secure.server.members("forks"), 1, "{way}");
         parent.kill();
         assert!(has_members(&secure.server, 0), "{way}: still held");
@@ -223,8 +241,7 @@ fn forks_work_the_same_with_tls() {
     }
     let mut parent = Forker::over_tls(&program, &secure, &authority, "held");
     assert_eq!(parent.line(), "ready");
-    drop(parent.fork());
-    std::thread::sleep(Duration::from_millis(200));
+    parent.fork().kill();
     let refused =
         lone_lock(&secure.server.url(), "forks").acquire(Wait::For(Duration::from_millis(300)));
     assert!(refused.is_err(), "the parent has lost its lock");
@@ -267,7 +284,8 @@ fn the_lock_is_free_however_its_process_ends() {
         writeln!(child.stdin.take().unwrap(), "go").unwrap();
         // pthread_exit ends only the main thread. The keep-alive thread keeps the process and the lock alive.
         if way == "pthread_exit" {
-            std::thread::sleep(Duration::from_millis(200));
+            let is_zombie = || process_state(child.id() as i32) == Some('Z');
+            assert!(wait_until(LONG, is_zombie), "the main thread does not end");
             child.kill().unwrap();
             child.wait().unwrap();
         } else {

@@ -66,6 +66,7 @@ fn a_stopped_master_that_comes_back_holds_no_locks() {
     assert_eq!(loss.reason, LossReason::Demoted);
     assert!(loss.message.contains(&estate.servers[1].port().to_string()), "{}", loss.message);
     estate.servers[0].cont();
+    // The return of the old master must change nothing.
     thread::sleep(Duration::from_millis(500));
     assert!(!holder.is_held() && next.is_held());
     assert_eq!(holder.try_acquire().unwrap_err().status(), Status::Locked);
@@ -104,6 +105,7 @@ fn without_a_majority_of_sentinels_locks_are_lost() {
     careless.acquire(wait(LONG)).unwrap();
     // One of three sentinels stays with the master, as in the smaller part of a partition.
     estate.sentinels[0].kill();
+    // For twice the sentinels' down-after time, no loss may come.
     thread::sleep(Duration::from_secs(1));
     assert!(holder.is_held(), "lost although two of three sentinels are left");
     estate.sentinels[1].kill();

@@ -131,16 +131,19 @@ fn sentinels_can_have_a_login_of_their_own() {
     );
 }
 
+/// Counts the connections that have a subscription at these sentinels.
+pub fn subscribers(sentinels: &[Sentinel]) -> usize {
+    let of = |sentinel: &Sentinel| {
+        let list: String = sentinel.ask(&["CLIENT", "LIST"]).unwrap();
+        list.lines().filter(|line| line.contains(" sub=1 ")).count()
+    };
+    sentinels.iter().map(of).sum()
+}
+
 #[test]
 fn a_client_has_one_subscription_at_the_sentinels() {
     let estate = Estate::start();
-    let listeners = || -> usize {
-        let of = |sentinel: &Sentinel| {
-            let list: String = sentinel.ask(&["CLIENT", "LIST"]).unwrap();
-            list.lines().filter(|line| line.contains(" sub=1 ")).count()
-        };
-        estate.sentinels.iter().map(of).sum()
-    };
+    let listeners = || subscribers(&estate.sentinels);
     let client = client(&estate.url());
     let locks: Vec<_> = (0..20).map(|number| lock(&client, &format!("lock-{number}"))).collect();
     assert_eq!(listeners(), 0, "subscribed before the first acquire");
@@ -148,6 +151,7 @@ fn a_client_has_one_subscription_at_the_sentinels() {
         lock.acquire(wait(LONG)).unwrap();
     }
     assert!(wait_until(LONG, || listeners() == 1));
+    // Further questions to the sentinels must add no subscription.
     std::thread::sleep(Duration::from_millis(2200));
     assert_eq!(listeners(), 1);
     let begun = Instant::now();

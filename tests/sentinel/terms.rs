@@ -95,6 +95,7 @@ fn exclusion_holds_beside_a_lone_sentinel_that_has_restarted_or_stood_still() {
         scope.spawn(|| {
             is_left_alone(|sentinel| {
                 sentinel.stop();
+                // A sentinel that has stood still for over two seconds enters its TILT mode.
                 thread::sleep(Duration::from_millis(2_200));
                 sentinel.cont();
             });

@@ -6,6 +6,7 @@ use std::time::Duration;
 use portalock::{Client, ClientOptions, LossReason, Severity, Status};
 
 use crate::failover::OVERLAP;
+use crate::finding::subscribers;
 use crate::support::locks::unchecked_lock;
 use crate::support::proxy::Proxy;
 use crate::support::sentinel::Estate;
@@ -101,6 +102,8 @@ fn sentinels_announce_a_new_master_over_tls() {
     let losses = watch(&holder);
     holder.acquire(wait(LONG)).unwrap();
     estate.sentinels[0].kill();
+    assert!(wait_until(LONG, || subscribers(&estate.sentinels[1..]) > 0), "no new subscription");
+    // For twice the sentinels' down-after time, no loss may come.
     thread::sleep(Duration::from_secs(1));
     estate.sentinels[0].start();
     assert!(holder.is_held(), "lost although two of three sentinels are left");

@@ -63,6 +63,7 @@ impl Servers for Server {
 
     fn inject(&mut self, _: Fault, dice: &mut Dice) {
         self.kill();
+        // The length of the outage.
         sleep(Duration::from_millis(dice.below(1_500)));
         self.restart();
     }
