@@ -174,7 +174,9 @@ impl Task for IdleConnections {
         let Some(mut timer) = running.take() else { return };
         let oldest = lock(&self.all).iter().find_map(Idle::blocking).map(|pooled| pooled.since);
         let Some(since) = oldest else { return timer.end() };
-        timer.set(Some(Instant::now() + (since + self.idle_timeout).saturating_sub(uptime())));
+        timer.set(Some(
+            Instant::now() + (since + self.idle_timeout).saturating_duration_since(uptime()),
+        ));
         *running = Some(timer);
     }
 

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::Time;
 use super::name::{Name, hex};
 
 /// The id of a member, for one attempt to get the lock: 128 bits, 32 lower-case hex digits on the wire.
@@ -42,7 +42,7 @@ impl HolderId {
     }
 
     /// Returns this id with a time that is later by `span`.
-    pub fn later(self, span: Time) -> Self {
+    pub fn later(self, span: Duration) -> Self {
         let millis = span.as_millis().min(u128::MAX >> 80);
         Self(
             (self.0 >> 80).saturating_add(millis).min(u128::MAX >> 80) << 80

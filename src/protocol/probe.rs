@@ -1,6 +1,7 @@
 //! One ping and its answers.
 
 use std::hash::{Hash, Hasher};
+use std::time::Duration;
 
 use super::Time;
 use super::id::MemberId;
@@ -30,7 +31,7 @@ pub(super) struct Open {
     /// The time of the ping, or of the latest answer.
     pub(super) at: Time,
     /// How long to wait for the next answer before the next ping.
-    pub(super) patience: Time,
+    pub(super) patience: Duration,
     /// The members that have to answer.
     pub(super) audience: Audience,
     /// Whether the own ping has come back on the lock channel. The roster is valid from then on.
@@ -46,7 +47,7 @@ pub(super) struct Open {
 }
 
 impl Open {
-    pub(super) fn new(at: Time, patience: Time, audience: Audience) -> Self {
+    pub(super) fn new(at: Time, patience: Duration, audience: Audience) -> Self {
         Self { at, patience, audience, ..Self::default() }
     }
 

@@ -1,6 +1,6 @@
 //! The times by which a member holds a lock, and how it announces them (section 5).
 
-use super::Time;
+use std::time::Duration;
 
 /// When a member gives up a lock that the server does not confirm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -8,30 +8,30 @@ pub enum HoldTimeouts {
     /// The hold ends at a deadline, and no waiter reaps the member before the grace is over.
     Session {
         /// The time from the latest confirmation to the deadline.
-        timeout: Time,
+        timeout: Duration,
         /// The time that the program has after the deadline.
-        grace: Time,
+        grace: Duration,
         /// The time between two health checks.
-        every: Time,
+        every: Duration,
     },
     /// The hold ends when a health check is late. A waiter may have reaped the member by then.
     Checks {
         /// The time between two health checks. Zero switches them off.
-        every: Time,
+        every: Duration,
         /// How long the member may be silent.
-        unavailable: Time,
+        unavailable: Duration,
     },
 }
 
 impl HoldTimeouts {
     /// Returns a session with four health checks in each timeout.
-    pub fn session(timeout: Time, grace: Time) -> Self {
+    pub fn session(timeout: Duration, grace: Duration) -> Self {
         Self::Session { timeout, grace, every: timeout / 4 }
     }
 
     /// Returns these timeouts with the session timeout shortened by `span`.
     #[must_use]
-    pub fn shorter_by(mut self, span: Time) -> Self {
+    pub fn shorter_by(mut self, span: Duration) -> Self {
         if let Self::Session { timeout, .. } = &mut self {
             *timeout = timeout.saturating_sub(span);
         }
@@ -44,13 +44,13 @@ impl HoldTimeouts {
     }
 
     /// Returns the time between two health checks, if there are any.
-    pub fn check_every(self) -> Option<Time> {
+    pub fn check_every(self) -> Option<Duration> {
         let (Self::Session { every, .. } | Self::Checks { every, .. }) = self;
         Some(every).filter(|every| !every.is_zero())
     }
 
     /// Returns how long a hold is certain after a confirmation.
-    pub fn certain_for(self) -> Time {
+    pub fn certain_for(self) -> Duration {
         match self {
             Self::Session { timeout, .. } => timeout,
             Self::Checks { unavailable, .. } => unavailable,
@@ -58,7 +58,7 @@ impl HoldTimeouts {
     }
 
     /// Returns the longest time after a confirmation for which a lock still counts as held. `None` if health checks are off.
-    pub fn believed_for(self) -> Option<Time> {
+    pub fn believed_for(self) -> Option<Duration> {
         match self {
             Self::Session { timeout, .. } => Some(timeout),
             Self::Checks { unavailable, .. } => {
@@ -68,7 +68,7 @@ impl HoldTimeouts {
     }
 
     /// Returns how long the member may be silent before a waiter may reap it.
-    pub fn reap_after(self) -> Time {
+    pub fn reap_after(self) -> Duration {
         match self {
             Self::Session { timeout, grace, .. } => timeout + grace,
             Self::Checks { unavailable, .. } => unavailable,
@@ -113,25 +113,25 @@ const DIGITS: u128 = 0x1fff;
 const FEW_DIGITS: u128 = DIGITS / 10;
 
 /// Returns the silence that the member or shared connection with this id announces.
-pub fn announced_in(id: u128) -> Option<Time> {
+pub fn announced_in(id: u128) -> Option<Duration> {
     announced_by(id >> FIELD_AT & FIELD)
 }
 
 /// Like [`announced_in`], but `None` if the id says that its member has no reservation. Ids of earlier versions never say so.
-pub fn reserved_in(id: u128) -> Option<Time> {
+pub fn reserved_in(id: u128) -> Option<Duration> {
     let field = id >> FIELD_AT & FIELD;
     announced_by(field).filter(|_| field >> 13 & EXPONENT == 0 || field & DIGITS > FEW_DIGITS)
 }
 
 /// Decodes a member's announced time from `field`, the hex digits 17 to 21 of its id. `None` if those digits announce nothing.
 /// Among members with a reservation, a greater `field` means a longer time, so their fields can be compared without decoding.
-pub fn announced_by(field: u128) -> Option<Time> {
+pub fn announced_by(field: u128) -> Option<Duration> {
     let millis = (field & DIGITS) as u64 * 10_u64.pow((field >> 13 & EXPONENT) as u32);
-    (field >> 16 == MARK).then(|| Time::from_millis(millis))
+    (field >> 16 == MARK).then(|| Duration::from_millis(millis))
 }
 
 /// Returns by how much two clocks can differ after `span`, if one is 1 % fast and the other 1 % slow.
-pub fn drift_in(span: Time) -> Time {
+pub fn drift_in(span: Duration) -> Duration {
     span / 48
 }
 
@@ -141,23 +141,24 @@ mod tests {
 
     const UUID: u128 = 0x019b_5555_1234_7abc_bfff_ffff_ffff_ffff;
 
-    fn announced(timeout: Time) -> Time {
-        announced_in(HoldTimeouts::session(timeout, Time::ZERO).announce_in(UUID)).unwrap()
+    fn announced(timeout: Duration) -> Duration {
+        announced_in(HoldTimeouts::session(timeout, Duration::ZERO).announce_in(UUID)).unwrap()
     }
 
     #[test]
     fn usual_times_are_announced_exactly() {
-        for time in [100, 4_500, 8_191, 20_000, 60_500, 3_600_000].map(Time::from_millis) {
+        for time in [100, 4_500, 8_191, 20_000, 60_500, 3_600_000].map(Duration::from_millis) {
             assert_eq!(announced(time), time);
         }
     }
 
     #[test]
     fn no_time_is_rounded_down() {
-        let two_years = Time::from_secs(2 * 366 * 24 * 3600);
-        let longer = |time: &Time| (*time < two_years).then(|| time.mul_f64(1.37).min(two_years));
-        for time in std::iter::successors(Some(Time::from_millis(1)), longer) {
-            let most = time + time / 500 + Time::from_millis(1);
+        let two_years = Duration::from_secs(2 * 366 * 24 * 3600);
+        let longer =
+            |time: &Duration| (*time < two_years).then(|| time.mul_f64(1.37).min(two_years));
+        for time in std::iter::successors(Some(Duration::from_millis(1)), longer) {
+            let most = time + time / 500 + Duration::from_millis(1);
             assert!((time..=most).contains(&announced(time)), "{time:?}");
         }
     }
@@ -165,19 +166,19 @@ mod tests {
     #[test]
     fn a_uuid_announces_nothing_and_keeps_its_time_in_an_announcement() {
         assert_eq!(announced_in(UUID), None);
-        let id = HoldTimeouts::session(Time::from_secs(4), Time::ZERO).announce_in(UUID);
+        let id = HoldTimeouts::session(Duration::from_secs(4), Duration::ZERO).announce_in(UUID);
         assert_eq!(id >> 64, UUID >> 64);
     }
 
     #[test]
     fn an_id_says_whether_its_member_can_have_a_reservation() {
         for millis in (1..30_000).chain([81_910, 81_911, 3_600_000, 8_190_000_000]) {
-            let time = Time::from_millis(millis);
-            let timeouts = HoldTimeouts::session(time, Time::ZERO);
+            let time = Duration::from_millis(millis);
+            let timeouts = HoldTimeouts::session(time, Duration::ZERO);
             let (with, without) =
                 (timeouts.announce_in(UUID), timeouts.announce_unreserved_in(UUID));
             assert_eq!([reserved_in(with), reserved_in(without)], [announced_in(with), None]);
-            let most = time + (time / 80).max(Time::from_millis(9));
+            let most = time + (time / 80).max(Duration::from_millis(9));
             assert!((time..=most).contains(&announced_in(without).unwrap()), "{millis}");
         }
     }

@@ -1,6 +1,6 @@
 //! The kinds of fencing tokens.
 
-use super::Time;
+use std::time::Duration;
 
 /// Where the tokens of a lock come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,6 +10,6 @@ pub enum Tokens {
     /// From the counter and the server's clock.
     Timed {
         /// How long the server keeps the counter after its latest token. With zero the counter never expires.
-        expiry: Time,
+        expiry: Duration,
     },
 }

@@ -15,7 +15,7 @@ const LAYERS: [(&str, &str); 17] = [
     ("protocol", ""),
     ("base", "protocol"),
     ("transport", "base"),
-    ("runtime", "transport base"),
+    ("runtime", "transport protocol base"),
     ("reservations", "protocol base"),
     ("resp", "reservations protocol base"),
     ("server", "resp reservations transport protocol base"),

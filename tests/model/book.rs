@@ -10,7 +10,7 @@ use std::num::NonZeroU32;
 use portalock::protocol::{
     self, Audience, Call, Called, Cause, Come, Contender, Count, Counter, Event, ForeignStanding,
     Front, Hold, HolderId, Input, MemberId, Mode, Output, Passed, Phase, Ping, Record, ReplyTo,
-    Standing, State, Stop, Suspect, Ticket, Time, Timer, Timing,
+    Standing, State, Stop, Suspect, Ticket, Time, Timer, Timing, Uptime,
 };
 
 use crate::case::Case;
@@ -331,8 +331,8 @@ impl<'a> Book<'a> {
             let (before, after) = (Told::before(&output, phase), Told::after(&output));
             before.into_iter().for_each(|input| hold::tell(hold, input, who, effects));
             let effect = match self.effect_of(output, who, contender) {
-                Some(Effect::Answer { .. }) if hold.is_silent(Time::ZERO) => None,
-                Some(Effect::Leave { keeps_seat, .. }) if hold.is_silent(Time::ZERO) => {
+                Some(Effect::Answer { .. }) if hold.is_silent(Uptime::ZERO) => None,
+                Some(Effect::Leave { keeps_seat, .. }) if hold.is_silent(Uptime::ZERO) => {
                     effects.push(Effect::Leave { known: false, keeps_seat });
                     Some(Effect::Command(Message::new(Kind::PublishLeft, who).count(WITHOUT_ID)))
                 }

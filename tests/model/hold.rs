@@ -1,7 +1,9 @@
 //! The [`Hold`] beside a contender. It gets its inputs in the order in which the session gives them.
 
+use std::time::Duration;
+
 use portalock::protocol::hold::{Evidence, Input, KeyCheck, Output, Rules, Timer};
-use portalock::protocol::{Claim, Hold, HoldTimeouts, Time, Timing, Verdict};
+use portalock::protocol::{Claim, Hold, HoldTimeouts, Timing, Uptime, Verdict};
 
 use crate::book::Effect;
 use crate::case::{Case, Guard};
@@ -13,20 +15,21 @@ const VERDICTS: [Verdict; 4] = [Verdict::Kept, Verdict::Taken, Verdict::Gone, Ve
 const LOOKS: [KeyCheck; 4] = [KeyCheck::Clear, KeyCheck::Taken, KeyCheck::Unknown, KeyCheck::Void];
 
 /// The model has no time. So each confirmation is recent, and a deadline comes only as a step.
-const EVIDENCE: Evidence = Evidence { confirmed: Time::ZERO, is_reapable: false, is_master: true };
+const EVIDENCE: Evidence =
+    Evidence { confirmed: Uptime::ZERO, is_reapable: false, is_master: true };
 
 /// Returns the hold of an acquire, if the case has holds.
 pub fn of(case: &Case, who: u8, timing: Timing) -> Option<Hold> {
     let guard = case.guard(who)?;
     let rules = Rules {
         mode: case.plan(who).wants,
-        timeouts: HoldTimeouts::session(Time::from_secs(10), Time::from_secs(1)),
+        timeouts: HoldTimeouts::session(Duration::from_secs(10), Duration::from_secs(1)),
         unavailable: timing.unavailable,
         check_interval: timing.check_interval,
         reserves: guard.reserves(),
         fencing: false,
         has_periods: guard.has_period(),
-        period: guard.has_period().then_some(Time::from_secs(60)),
+        period: guard.has_period().then_some(Duration::from_secs(60)),
     };
     Some(Hold::new(rules, case.mutant.into()))
 }
@@ -69,7 +72,7 @@ pub fn armed(hold: &Hold) -> [bool; 2] {
 
 /// Gives a hold an input, and adds what it does.
 pub fn tell(hold: &mut Hold, input: Input, who: u8, effects: &mut Vec<Effect>) {
-    hold.handle(Time::ZERO, input);
+    hold.handle(Uptime::ZERO, input);
     let command = |kind, n| Effect::Command(Message::new(kind, who).count(n));
     while let Some(output) = hold.next_output() {
         effects.extend(match output {
@@ -88,7 +91,7 @@ pub fn tell(hold: &mut Hold, input: Input, who: u8, effects: &mut Vec<Effect>) {
 
 /// Does what the session does at the end of a read, and at a timer that is due at once.
 pub fn catch_up(hold: &mut Hold, who: u8, effects: &mut Vec<Effect>) {
-    while let Some(timer) = hold.timer_due(Time::ZERO) {
+    while let Some(timer) = hold.timer_due(Uptime::ZERO) {
         tell(hold, Input::Timer(timer), who, effects);
     }
     if hold.has_grant() {

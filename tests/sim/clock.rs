@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use portalock::protocol::Uptime;
 use portalock::simulation::Now;
 
 use crate::agenda::Moment;
@@ -42,7 +43,7 @@ impl Clock {
     }
 
     pub fn at(self, now: Moment) -> Now {
-        Now { instant: self.instant(now), uptime: self.elapsed(now) }
+        Now { instant: self.instant(now), uptime: Uptime::after_boot(self.elapsed(now)) }
     }
 
     /// Returns how long `span` really is, rounded up. A timer must not be handled too early.

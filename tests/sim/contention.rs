@@ -1,6 +1,6 @@
 //! Tries and short timeouts at a popular lock, in processes that remember contention as a client does.
 
-use portalock::protocol::Mutant;
+use portalock::protocol::{Mutant, Uptime};
 use portalock::simulation::{BusyLocks, RequestEvent};
 use portalock::{Status, Wait};
 
@@ -29,13 +29,13 @@ impl World {
 
     pub fn expect_contention(&mut self, actor: usize) {
         let Some(busy) = self.busy_locks(actor) else { return };
-        let contention = busy.contention("", || span(self.now));
+        let contention = busy.contention("", || Uptime::after_boot(span(self.now)));
         self.actors[actor].machine.expect(contention);
     }
 
     pub fn note_contention(&self, actor: usize, event: &RequestEvent) {
         if let Some(busy) = self.busy_locks(actor) {
-            busy.note("", event, || span(self.now));
+            busy.note("", event, || Uptime::after_boot(span(self.now)));
         }
     }
 

@@ -50,8 +50,9 @@ impl World {
     /// Asks the library until when `is_held` is true for an actor. `None` if it is false now.
     fn held_until(&self, actor: usize) -> Option<Moment> {
         let clock = self.hosts[self.setup.actors[actor].host].clock;
-        let now = clock.elapsed(self.now);
-        Some(clock.true_span(now + self.actors[actor].status.certainty(|| now)?.left?))
+        let now = clock.at(self.now).uptime;
+        let ends = now + self.actors[actor].status.certainty(|| now)?.left?;
+        Some(clock.true_span(ends.since_boot()))
     }
 
     /// Asks again for the holds of a connection.

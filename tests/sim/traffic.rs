@@ -55,7 +55,7 @@ impl World {
             opened,
         );
         let mut session = session.expect("the URL is valid").checked_at(self.dice.word() as u16);
-        session.note_uptime(opened, self.hosts[host].clock.elapsed(self.now));
+        session.note_uptime(opened, self.hosts[host].clock.at(self.now).uptime);
         if let Some(timeouts) = timeouts
             && self.setup.shares[host]
         {

@@ -1,6 +1,7 @@
 //! What a contender remembers of the requests that have taken it over. `heirs` has the rules.
 
 use std::hash::{Hash, Hasher};
+use std::time::Duration;
 
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, Ticket};
@@ -35,7 +36,7 @@ pub struct Arrived {
     /// The time of its arrival.
     pub at: Time,
     /// The time of a round trip to the server, or zero if that is unknown.
-    pub round_trip: Time,
+    pub round_trip: Duration,
 }
 
 impl Inheritance {
@@ -55,7 +56,7 @@ impl Inheritance {
     }
 
     /// Returns how long before `at` the present request came, and how long before it the request that took the place.
-    pub(super) fn gap_and_age(&self, at: Time) -> (Time, Time) {
+    pub(super) fn gap_and_age(&self, at: Time) -> (Duration, Duration) {
         let came_at = self.heir.map_or(self.taken_at, |heir| heir.came_at);
         (at.saturating_sub(came_at), at.saturating_sub(self.taken_at))
     }

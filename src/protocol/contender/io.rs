@@ -1,5 +1,7 @@
 //! The inputs and outputs of a [`Contender`](super::Contender).
 
+use std::time::Duration;
+
 use crate::protocol::message::{
     Answer, Audience, Call, Come, Count, Counter, Event, Front, Ping, Record,
 };
@@ -184,7 +186,7 @@ pub enum Output {
         /// The connection.
         suspect: Suspect,
         /// How long the connection may be silent.
-        limit: Time,
+        limit: Duration,
     },
     /// End the connection of a counted member that does not answer.
     Reap(Suspect),
@@ -335,13 +337,13 @@ impl Suspect {
     }
 
     /// Returns how long the connection may be silent before it is reaped, if the id in its name says so.
-    pub fn announced(&self) -> Option<Time> {
+    pub fn announced(&self) -> Option<Duration> {
         announced_in(self.id()?)
     }
 
     /// Returns the announced silence, plus a margin for clocks that run at different speeds. Zero if none is announced.
-    pub fn allowed_silence(&self) -> Time {
-        self.announced().map_or(Time::ZERO, |time| time + drift_in(time))
+    pub fn allowed_silence(&self) -> Duration {
+        self.announced().map_or(Duration::ZERO, |time| time + drift_in(time))
     }
 
     /// Tells whether the connection subscribes to a presence channel while it is on the lock channel.
@@ -370,15 +372,15 @@ pub enum KnownBy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
     /// The time between two counts of the first waiter, until it has waited for long. The k-th waiter counts k times less often.
-    pub count_every: Time,
+    pub count_every: Duration,
     /// How long to wait for the answers to the first ping.
-    pub ask_again: Time,
+    pub ask_again: Duration,
     /// The longest time to wait for the answers to further pings. A member that is silent for this
     /// time is reaped, unless it announces a longer one.
-    pub unavailable: Time,
+    pub unavailable: Duration,
     /// A contender that backs off for a foreign member stays away for one to three times this. The first
     /// waiter counts at least once in this time.
-    pub check_interval: Time,
+    pub check_interval: Duration,
     /// The number of waiters that stay on the lock channel. Later waiters go into the line.
     pub channel_waiters: u32,
     /// Whether the acquire gives up at once if another member comes first.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
+use std::time::Duration;
 
 use super::io::{KnownBy, Suspect};
 use crate::protocol::Time;
@@ -90,7 +91,7 @@ impl ReapScan {
 
     /// Records ping `number`, and returns the pings whose response channels have to stay subscribed: those sent within `span` of
     /// the scan's start. A scan can take hours, so not all can stay, and a slow member answers the oldest pings first.
-    pub(super) fn pings(&mut self, number: u32, now: Time, span: Time) -> Range<u32> {
+    pub(super) fn pings(&mut self, number: u32, now: Time, span: Duration) -> Range<u32> {
         let is_early = match self.since {
             Some(since) => now.saturating_sub(since) < span,
             None => number.saturating_sub(self.timed) < KEPT_WITHOUT_ECHO,

@@ -11,6 +11,8 @@
 //! The acquire may end before a silent member's time is over. So the contender stores a note about the member on the server. A
 //! later acquire that finds an old enough note need not wait again.
 
+use std::time::Duration;
+
 use super::Contender;
 use super::io::{KnownBy, Output, Suspect, Timer};
 use super::line::WIDENING;
@@ -24,7 +26,7 @@ use crate::protocol::{Time, announced_in};
 
 /// Just before a reap, the waiter lists the connections again to confirm that the silent ones are still there. If that reply
 /// takes longer than both this and the unavailable timeout, it is too old to act on, and the scan starts again.
-const STALE_LIST: Time = Time::from_secs(1);
+const STALE_LIST: Duration = Duration::from_secs(1);
 /// Limits how often newly found members restart a scan. Each restart gives a dead member its full time again, so a stream of slow
 /// newcomers would keep it from being reaped.
 const MOST_SCANS_IN_A_ROW: u8 = 3;
@@ -43,16 +45,16 @@ impl Contender {
     }
 
     /// Returns how long a member may be silent.
-    fn limit_of(&self, suspect: &Suspect) -> Time {
+    fn limit_of(&self, suspect: &Suspect) -> Duration {
         let allowed = match suspect.announced() {
-            _ if self.is_mutant(Mutant::IgnoreAnnouncement) => Time::ZERO,
+            _ if self.is_mutant(Mutant::IgnoreAnnouncement) => Duration::ZERO,
             Some(announced) if self.is_mutant(Mutant::IgnoreDrift) => announced,
             _ => suspect.allowed_silence(),
         };
         allowed.max(self.timing.unavailable)
     }
 
-    fn shortest_limit(&self, scan: &ReapScan) -> Time {
+    fn shortest_limit(&self, scan: &ReapScan) -> Duration {
         let limits = scan.silent().map(|suspect| self.limit_of(&suspect));
         limits.min().unwrap_or(self.timing.unavailable)
     }
@@ -272,13 +274,13 @@ impl Contender {
 const PROMPT_READERS: u32 = 3;
 /// Waiting readers begin their reap scans in rounds, so that they do not all scan at once (`turn_among_readers`). A round lasts
 /// this long for each waiting reader, because a ping takes longer to reach many readers.
-const ROUND_PER_READER: Time = Time::from_millis(1);
+const ROUND_PER_READER: Duration = Duration::from_millis(1);
 /// The range from which a waiter draws how long it puts off a full list. Most stalled holders answer again within that time,
 /// which saves the server the costly list.
-const LEAST_LIST_DELAY: Time = Time::from_millis(1_250);
-const MOST_LIST_DELAY: Time = Time::from_secs(3);
+const LEAST_LIST_DELAY: Duration = Duration::from_millis(1_250);
+const MOST_LIST_DELAY: Duration = Duration::from_secs(3);
 /// The default timeout of an acquire. Programs expect a silent holder to be reaped within it.
-const USUAL_TIMEOUT: Time = Time::from_secs(5);
+const USUAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Waiters put off fetching the costly full list for a random time, but one in this many fetches it at once. Otherwise a silent
 /// member would never be reaped if every waiting process is killed before its delay is over.
 const PROMPT_LISTS: u32 = 16;
@@ -309,14 +311,14 @@ impl Contender {
     /// Returns when the waiter's place in the queue allows it to scan. The first waiter scans at once, and each later one waits
     /// another `unavailable` for the scans of those ahead. But a waiter with a seat scans at once if its acquire may end before
     /// that delay does, because the waiters ahead may be about to give up, too.
-    fn turn_in_queue(&self, waiting: &Waiting) -> Time {
+    fn turn_in_queue(&self, waiting: &Waiting) -> Duration {
         let ahead = self.place() - 1;
         let delay = self.timing.unavailable.saturating_mul(ahead);
         let hurries = ahead / WIDENING < self.timing.seats()
             && self.expected_time(waiting) < delay
             && !self.is_mutant(Mutant::ScanOnlyInTurn);
         let turn = waiting.asked_since.saturating_add(delay);
-        if hurries || self.line.is_visiting() { Time::ZERO } else { turn }
+        if hurries || self.line.is_visiting() { Duration::ZERO } else { turn }
     }
 
     fn is_later_reader(&self, waiting: &Waiting) -> bool {
@@ -394,7 +396,7 @@ impl Contender {
     }
 
     /// Estimates how much more time the acquire has than it needs to reap a silent member.
-    fn time_to_spare(&self, now: Time) -> Time {
+    fn time_to_spare(&self, now: Time) -> Duration {
         let reap = self.time_to_reap();
         match self.time_left(now) {
             // An acquire without a timeout may still be cancelled, for example through a Go context, so its time is not endless.
@@ -407,24 +409,24 @@ impl Contender {
 
     /// Estimates how long a member must be silent before it is reaped. The member's own limit is in its connection's name, which
     /// is unknown until it is listed, so this uses the contender's limit.
-    fn time_to_reap(&self) -> Time {
+    fn time_to_reap(&self) -> Duration {
         announced_in(self.id.0).unwrap_or_default().max(self.timing.unavailable)
     }
 
     /// Estimates how long the acquire goes on, counted from its unanswered ping. With a timeout, that is the time until it gives
     /// up. An acquire without one may be cancelled at any moment, so the guess is the time that it had already waited at the
     /// ping.
-    fn expected_time(&self, waiting: &Waiting) -> Time {
+    fn expected_time(&self, waiting: &Waiting) -> Duration {
         self.time_left(waiting.asked_since).unwrap_or(waiting.asked_since)
     }
 
-    fn time_left(&self, now: Time) -> Option<Time> {
+    fn time_left(&self, now: Time) -> Option<Duration> {
         let end = if self.timing.non_blocking { Time::ZERO } else { self.gives_up_at? };
         Some(end.saturating_sub(now))
     }
 }
 
 /// Returns the part of `span` that a random number below 65,536 stands for.
-fn part_of(span: Time, lot: u32) -> Time {
+fn part_of(span: Duration, lot: u32) -> Duration {
     span / 65_536 * lot
 }

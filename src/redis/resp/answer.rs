@@ -1,11 +1,13 @@
 //! The content of a reply.
 
+use std::time::Duration;
+
 use redis::Value;
 
 use super::refusal::{Reason, Refusal};
 use crate::base::error::Error;
 use crate::protocol::hold::KeyCheck;
-use crate::protocol::{Count, Front, HolderId, Ticket, Time, Verdict};
+use crate::protocol::{Count, Front, HolderId, Ticket, Verdict};
 
 /// The content of a reply, without its RESP form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +54,7 @@ pub(crate) enum Answer {
     /// What has become of the claim for the reservation with this id.
     Claimed(HolderId, Result<Verdict, Box<Error>>),
     /// A claim has found another holder's reservation. That holder's id announces this time: its session timeout plus its grace.
-    Met(Time),
+    Met(Duration),
     /// The reservation with this id is removed, or the server's error.
     Unreserved(HolderId, Result<(), Refusal>),
     /// Whether the server has stored the period of the hold with this number.

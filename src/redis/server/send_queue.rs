@@ -96,11 +96,11 @@ impl SendQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::Time;
+    use crate::protocol::Uptime;
     use crate::redis::resp::Commands;
 
     fn push(queue: &mut SendQueue, lane: u64, priority: Priority) {
-        let label = Label { owner: None, priority, queued: Time::ZERO, next_pong: 0 };
+        let label = Label { owner: None, priority, queued: Uptime::ZERO, next_pong: 0 };
         queue.push(Lane::Inquiry(lane), Unsent { label, commands: Commands::default() });
     }
 

@@ -90,7 +90,7 @@ impl World {
             // It cannot be told of a loss, but `is_held` turns false.
             let is_overdue = |part: &Part| {
                 part.status
-                    .certainty(|| self.clock.elapsed(now))
+                    .certainty(|| self.clock.at(now).uptime)
                     .is_some_and(|hold| hold.left.is_none())
             };
             if parts().any(is_overdue) {

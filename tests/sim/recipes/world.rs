@@ -297,7 +297,7 @@ impl Driver for World {
     }
 
     fn notice(&mut self, part: usize, notice: Notice) {
-        self.parts[part].status.note(&notice, || self.clock.elapsed(self.now));
+        self.parts[part].status.note(&notice, || self.clock.at(self.now).uptime);
         if let Notice::Lost(_) = notice {
             self.threads[self.parts[part].thread].wake();
         }

@@ -360,7 +360,8 @@ impl World {
             }
             // The server has answered a command that was sent behind that for the period.
             Notice::Renewed(at) if self.is_held(actor) => {
-                let is_later = self.processes[host].clock.true_span(at) > held_since + 2 * MS;
+                let is_later =
+                    self.processes[host].clock.true_span(at.since_boot()) > held_since + 2 * MS;
                 if let Some(master) = self.master_of(actor).filter(|_| is_later) {
                     self.judge.periods.stored(hold, self.masters.all[master].data);
                 }

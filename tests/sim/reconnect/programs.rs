@@ -367,7 +367,7 @@ impl World {
         .unwrap()
         .with_master_check(master_check.clone());
         session.count_votes(votes, &address, now);
-        session.note_uptime(now, clock.elapsed(self.now));
+        session.note_uptime(now, clock.at(self.now).uptime);
         if self.plan.hosts[host].shares {
             let kind = HoldKind { timeouts: self.plan.hosts[host].timeouts(), usage };
             let id = kind.announce_in(7 << 76 | u128::from(self.dice.word()));

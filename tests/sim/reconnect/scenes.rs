@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portalock::protocol::{HolderId, Mode, Names};
+use portalock::protocol::{HolderId, Mode, Names, Uptime};
 use portalock::simulation::{BusyLocks, RequestEvent, Topology, Usage, VOUCHES_FOR};
 
 use super::jobs::Doing;
@@ -196,7 +196,7 @@ impl World {
 
     /// Tells a lock object that its client has met a line a moment ago.
     fn expect_line(&mut self, actor: usize) {
-        let (busy, now) = (BusyLocks::default(), span(self.now));
+        let (busy, now) = (BusyLocks::default(), Uptime::after_boot(span(self.now)));
         busy.note(LOCK, &RequestEvent::MetLine(true), || now);
         self.machine(actor).expect(busy.contention(LOCK, || now));
     }
