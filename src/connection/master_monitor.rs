@@ -11,7 +11,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::pruning::push_weak;
-use crate::connection::session::RequestObserver;
+use crate::connection::session::RequestListener;
 use crate::routing::router::SentinelRoutes;
 use crate::routing::{SentinelListener, Target};
 use crate::runtime::{KeepAlive, Task, Timer};
@@ -32,7 +32,7 @@ pub(super) struct MasterMonitor {
 /// The locks whose session timeout depends on the sentinels' setting `down-after-milliseconds`.
 #[derive(Default)]
 struct Followers {
-    locks: Vec<Weak<dyn RequestObserver>>,
+    locks: Vec<Weak<dyn RequestListener>>,
     /// The lowest `down-after-milliseconds` among the sentinels, as last seen. The locks are told when it falls.
     down_after: Option<Duration>,
 }
@@ -56,7 +56,7 @@ impl MasterMonitor {
     }
 
     /// Tells this lock whenever the sentinels have a lower `down-after-milliseconds`.
-    pub(super) fn add_follower(&self, follower: Weak<dyn RequestObserver>) {
+    pub(super) fn add_follower(&self, follower: Weak<dyn RequestListener>) {
         push_weak(&mut lock(&self.followers).locks, follower);
     }
 

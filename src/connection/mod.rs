@@ -22,6 +22,6 @@ mod witness;
 
 pub(crate) use connector::Via;
 pub(crate) use credentials::LoginRetry;
-pub(crate) use driver::caller::{ReplyReader, Service, Waiter};
+pub(crate) use driver::caller::{ReplyReader, Service, ServingThread};
 pub(crate) use driver::{Connection, SUSPENDED_AFTER};
 pub(crate) use pool::Pool;

@@ -38,10 +38,10 @@ const THREADS: usize = 4;
 pub(crate) struct Orphans {
     connector: Connector,
     /// One queue of removals for each thread that runs or is about to start. Unused places are `None`.
-    queues: Mutex<[Option<Queue>; THREADS]>,
+    queues: Mutex<[Option<RemovalQueue>; THREADS]>,
 }
 
-struct Queue {
+struct RemovalQueue {
     /// The cluster slots of the server that the queue's thread works on. New removals in these slots join this queue.
     slots: Vec<RangeInclusive<u16>>,
     waiting: Vec<Removal>,
@@ -76,14 +76,18 @@ impl Orphans {
         };
         let removal = Removal { names, entry, expires, done: Box::new(done) };
         let mut queues = lock(&self.queues);
-        let is_own = |queue: &Queue| removal.is_in(&queue.slots);
+        let is_own = |queue: &RemovalQueue| removal.is_in(&queue.slots);
         let own = queues.iter().position(|queue| queue.as_ref().is_some_and(is_own));
         let patience = |at: &usize| queues[*at].as_ref().map(|queue| queue.patience.delay);
         let at = own.or_else(|| (0..THREADS).min_by_key(patience)).unwrap_or(0);
         let queue = queues[at].get_or_insert_with(|| {
             let orphans = self.clone();
             spawn_when_possible("portalock-free", move || orphans.run(at));
-            Queue { slots: self.slots_beside(&removal), waiting: Vec::new(), patience: PATIENCE }
+            RemovalQueue {
+                slots: self.slots_beside(&removal),
+                waiting: Vec::new(),
+                patience: PATIENCE,
+            }
         });
         queue.waiting.push(removal);
     }
@@ -134,7 +138,7 @@ impl Orphans {
     fn next_batch(&self, at: usize) -> Option<(Vec<Removal>, Duration)> {
         let mut queues = lock(&self.queues);
         queues[at].take_if(|queue| queue.waiting.is_empty());
-        let Queue { slots, waiting, patience } = queues[at].as_mut()?;
+        let RemovalQueue { slots, waiting, patience } = queues[at].as_mut()?;
         *slots = self.slots_beside(waiting.first()?);
         Some((
             waiting.extract_if(.., |one| one.is_in(slots)).take(AT_ONCE).collect(),

@@ -21,7 +21,7 @@ use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::pauses::Pauses;
 use crate::base::stats::Counters;
-use crate::connection::session::{BusyLocks, HoldKind, Membership, RequestObserver, Usage};
+use crate::connection::session::{BusyLocks, HoldKind, Membership, RequestListener, Usage};
 use crate::redis::transport::Address;
 use crate::routing::Target;
 use crate::runtime::KeepAlive;
@@ -155,7 +155,7 @@ impl Pool {
     }
 
     /// Registers a lock that has to be told whenever the sentinels lower `down-after-milliseconds`, on which its timeout depends.
-    pub(crate) fn add_follower(&self, follower: Weak<dyn RequestObserver>) {
+    pub(crate) fn add_follower(&self, follower: Weak<dyn RequestListener>) {
         if let Some(monitor) = &self.monitor {
             monitor.add_follower(follower);
         }

@@ -46,7 +46,7 @@ impl Pool {
             return Ok(());
         }
         // The holds may have ended by themselves while the witness was open. Then nothing was evicted, so send no receipt.
-        if eviction.holds.iter().filter(|(observer, attempt)| observer.evict(*attempt)).count() == 0
+        if eviction.holds.iter().filter(|(listener, attempt)| listener.evict(*attempt)).count() == 0
         {
             return Ok(());
         }

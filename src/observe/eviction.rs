@@ -10,7 +10,7 @@ use super::pause::Pause;
 use super::ping::{Heard, Reach};
 use super::reap::LONGEST_REAP;
 use crate::base::error::{Error, Result, Status};
-use crate::protocol::client_list::{self, Line};
+use crate::protocol::client_list::{self, ClientLine};
 use crate::protocol::shape::Shape;
 use crate::protocol::{HolderId, ListLimit, MemberId, Mode, Names, eviction};
 use crate::redis::resp::{Answer, Commands, Frame, Reply, rule};
@@ -369,7 +369,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
     /// their session timeout plus grace. A shared connection is spared, because nothing would protect its other locks in this
     /// way.
     fn disconnect(&mut self, list: &str) -> Result<()> {
-        let ends = |Line { client, name, .. }| {
+        let ends = |ClientLine { client, name, .. }| {
             let HolderId(id) = self.names.member_of(name)?;
             let one = self.pending.get(&id)?;
             let time = one.holder.reap_after().filter(|time| *time <= LONGEST_REAP)?;

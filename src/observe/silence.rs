@@ -128,8 +128,8 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    fn select(&self, keep: impl Fn(&client_list::Line) -> bool) -> Vec<Candidate> {
-        let candidate = |client_list::Line { client, address, name, .. }| Candidate {
+    fn select(&self, keep: impl Fn(&client_list::ClientLine) -> bool) -> Vec<Candidate> {
+        let candidate = |client_list::ClientLine { client, address, name, .. }| Candidate {
             client,
             address: address.to_owned(),
             name: name.to_owned(),

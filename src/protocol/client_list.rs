@@ -5,10 +5,10 @@ use super::names::{Names, SHARED_PREFIX};
 
 /// The members of all locks in one reply to `CLIENT LIST`. They are sorted by name, so that each lock finds its own quickly.
 #[derive(Debug, Default)]
-pub struct ClientList(Vec<Connection>);
+pub struct ClientList(Vec<ListedConnection>);
 
 #[derive(Debug)]
-struct Connection {
+struct ListedConnection {
     client: u64,
     name: Box<str>,
     account: Account,
@@ -33,7 +33,7 @@ pub struct Listed {
 impl ClientList {
     /// Reads a reply, and leaves out the connections of other programs.
     pub fn read(reply: &str) -> Self {
-        let mut connections: Vec<_> = reply.lines().filter_map(Connection::read).collect();
+        let mut connections: Vec<_> = reply.lines().filter_map(ListedConnection::read).collect();
         connections.sort_by(|one, other| one.name.cmp(&other.name));
         Self(connections)
     }
@@ -53,14 +53,14 @@ impl ClientList {
         self.with_prefix(name).next().filter(|one| *one.name == *name).map(|one| &one.account)
     }
 
-    fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = &Connection> {
+    fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = &ListedConnection> {
         let first = self.0.partition_point(|one| *one.name < *prefix);
         let count = self.0[first..].partition_point(|one| one.name.starts_with(prefix));
         self.0[first..first + count].iter()
     }
 }
 
-impl Connection {
+impl ListedConnection {
     fn read(line: &str) -> Option<Self> {
         let field = |key| field_of(line, key);
         let name = field("name").filter(|name| Names::may_be_member(name))?;
@@ -88,8 +88,11 @@ fn known_by(names: &Names, name: &str) -> Option<KnownBy> {
     }
 }
 
+/// The name under which earlier releases export this type.
+pub use self::ClientLine as Line;
+
 /// One line of a reply to `CLIENT LIST`: a connection of any program.
-pub struct Line<'a> {
+pub struct ClientLine<'a> {
     /// The server's id of the connection.
     pub client: u64,
     /// The connection's address, as the server shows it.
@@ -101,11 +104,11 @@ pub struct Line<'a> {
 }
 
 /// Reads all connections of a reply.
-pub fn lines(reply: &str) -> impl Iterator<Item = Line<'_>> {
+pub fn lines(reply: &str) -> impl Iterator<Item = ClientLine<'_>> {
     reply.lines().filter_map(|line| {
         let text = |key| field_of(line, key).unwrap_or_default();
         let (client, is_subscribed) = (text("id").parse().ok()?, is_subscribed(line));
-        Some(Line { client, address: text("addr"), name: text("name"), is_subscribed })
+        Some(ClientLine { client, address: text("addr"), name: text("name"), is_subscribed })
     })
 }
 

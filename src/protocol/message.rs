@@ -85,7 +85,7 @@ pub enum Asker {
 
 /// The answer of this member to a ping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Answer {
+pub struct PongState {
     /// The state of this member.
     pub state: State,
     /// The mode that this member holds, or held until now. `None` is written as `"mode":"pending"`.
@@ -137,7 +137,7 @@ pub enum ForeignStanding {
 
 /// A message on the events channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Event {
+pub enum ChannelEvent {
     /// The member with this id has unsubscribed.
     Left(HolderId),
     /// Asks all waiters to back off for a while, so that foreign members can get the lock.

@@ -7,12 +7,12 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Name<'a> {
     stem: &'a str,
-    end: End,
+    end: Suffix,
 }
 
 /// The last part of a name. It is appended to the first part, `Name::stem`, when the name is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum Suffix {
     Word(&'static str),
     /// 32 lower-case hex digits.
     Id(u128),
@@ -20,18 +20,18 @@ enum End {
 
 impl<'a> Name<'a> {
     pub(super) fn with_word(stem: &'a str, word: &'static str) -> Self {
-        Self { stem, end: End::Word(word) }
+        Self { stem, end: Suffix::Word(word) }
     }
 
     pub(super) fn with_id(stem: &'a str, id: u128) -> Self {
-        Self { stem, end: End::Id(id) }
+        Self { stem, end: Suffix::Id(id) }
     }
 
     /// Calls `read` with the parts of the name, in their order.
     pub fn with_parts<R>(&self, read: impl FnOnce([&[u8]; 2]) -> R) -> R {
         match self.end {
-            End::Word(word) => read([self.stem.as_bytes(), word.as_bytes()]),
-            End::Id(id) => read([self.stem.as_bytes(), &hex(id)]),
+            Suffix::Word(word) => read([self.stem.as_bytes(), word.as_bytes()]),
+            Suffix::Id(id) => read([self.stem.as_bytes(), &hex(id)]),
         }
     }
 }

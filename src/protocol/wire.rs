@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 
 use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 use super::message::{
-    Answer, Asker, Audience, Come, Counter, Event, ForeignStanding, Mode, Passed, Ping, Record,
-    Standing, State,
+    Asker, Audience, ChannelEvent, Come, Counter, ForeignStanding, Mode, Passed, Ping, PongState,
+    Record, Standing, State,
 };
 use super::names::Names;
 
@@ -125,7 +125,7 @@ fn read_ticket(fields: &Map<String, Value>, key: &str) -> Option<Ticket> {
 /// Writes an answer to a ping.
 pub fn write_pong(
     (id, wants, shared_id, ticket): (HolderId, Mode, Option<SharedConnectionId>, Option<Ticket>),
-    answer: Answer,
+    answer: PongState,
     holder_info: &HolderInfo,
 ) -> Vec<u8> {
     pong((id, wants, shared_id, ticket), answer, holder_info).to_string().into_bytes()
@@ -133,7 +133,7 @@ pub fn write_pong(
 
 fn pong(
     (id, wants, shared_id, ticket): (HolderId, Mode, Option<SharedConnectionId>, Option<Ticket>),
-    answer: Answer,
+    answer: PongState,
     holder_info: &HolderInfo,
 ) -> Value {
     let mut fields = json!({
@@ -167,7 +167,7 @@ pub fn write_pong_in_line(
     (id, wants, shared_id, ticket): (HolderId, Mode, Option<SharedConnectionId>, Option<Ticket>),
     holder_info: &HolderInfo,
 ) -> Vec<u8> {
-    let answer = Answer { state: State::Waiting, holds: None, elected: Some(false) };
+    let answer = PongState { state: State::Waiting, holds: None, elected: Some(false) };
     let mut fields = pong((id, wants, shared_id, ticket), answer, holder_info);
     fields["place"] = IN_LINE.into();
     fields.to_string().into_bytes()
@@ -177,7 +177,7 @@ pub fn write_pong_in_line(
 /// members have to treat it as the holder.
 pub fn write_pong_withheld(
     sender: (HolderId, Mode, Option<SharedConnectionId>, Option<Ticket>),
-    answer: Answer,
+    answer: PongState,
     holder_info: &HolderInfo,
 ) -> Vec<u8> {
     let mut fields = pong(sender, answer, holder_info);
@@ -333,19 +333,21 @@ const HEALTH: &[u8] = br#"{"message":"health","number":"#;
 pub const NOTED: &[u8] = br#"{"message":"noted"}"#;
 
 /// Writes an event.
-pub fn write_event(event: Event) -> Vec<u8> {
+pub fn write_event(event: ChannelEvent) -> Vec<u8> {
     match event {
-        Event::Left(id) => [br#"{"event":"left","holder_id":""#, &id.hex()[..], br#""}"#].concat(),
-        Event::Turn => br#"{"event":"turn"}"#.into(),
+        ChannelEvent::Left(id) => {
+            [br#"{"event":"left","holder_id":""#, &id.hex()[..], br#""}"#].concat()
+        }
+        ChannelEvent::Turn => br#"{"event":"turn"}"#.into(),
     }
 }
 
 /// Reads a message on the events channel. Returns `None` for an unknown message.
-pub fn read_event(payload: &[u8]) -> Option<Event> {
+pub fn read_event(payload: &[u8]) -> Option<ChannelEvent> {
     let fields = object(payload)?;
     match text(&fields, "event")? {
-        "left" => text(&fields, "holder_id").and_then(HolderId::parse).map(Event::Left),
-        "turn" => Some(Event::Turn),
+        "left" => text(&fields, "holder_id").and_then(HolderId::parse).map(ChannelEvent::Left),
+        "turn" => Some(ChannelEvent::Turn),
         _ => None,
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use super::router::{Router, SentinelRoutes};
 use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
-use crate::redis::server::RouteObserver;
+use crate::redis::server::RouteListener;
 use crate::redis::transport::{Address, Location};
 
 /// If the wall clock has advanced by this much more than the monotonic clock, the machine may have been suspended.
@@ -48,7 +48,7 @@ impl SharedRouter {
     }
 }
 
-impl RouteObserver for SharedRouter {
+impl RouteListener for SharedRouter {
     fn login_failed(&self, address: &Address, error: &Error) {
         self.lock().outages.note_failure(address, error, Instant::now());
     }

@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::caller::ReplyReader;
-use super::{Connection, Core, Guard, PollingPause, ServedBy};
+use super::{Connection, Core, CoreGuard, PollingPause, ServedBy};
 use crate::base::error::Result;
 use crate::connection::session::{
-    Ask, AttemptId, Call, CallResult, Inquiry, Membership, Session, Stopped, WriterSign,
+    Ask, AttemptId, Inquiry, Membership, OpResult, Session, SessionOp, Stopped, WriterSign,
 };
 use crate::protocol::{Entry, Names};
 use crate::redis::transport::Stream;
@@ -34,7 +34,7 @@ impl Connection {
     /// Locks the connection's mutex in order to send commands. The caller has to finish with
     /// [`write_or_pass`](Self::write_or_pass). While this thread waits for the mutex, it is counted in `writers`, so that the
     /// thread that has the mutex can leave its commands to this one, and save a system call.
-    fn lock_to_write(&self) -> Guard<'_> {
+    fn lock_to_write(&self) -> CoreGuard<'_> {
         self.writers.fetch_add(1, Ordering::SeqCst);
         let mut core = self.lock();
         self.writers.fetch_sub(1, Ordering::SeqCst);
@@ -111,22 +111,22 @@ impl Connection {
     }
 
     /// Lets the session carry out a call, and decides how soon the server's replies to it are read.
-    pub(crate) fn call(&self, names: &Names, attempt: AttemptId, call: Call) -> CallResult {
-        if let Call::Release(_) | Call::Leave = call {
-            return self.release(names, attempt, call);
+    pub(crate) fn apply(&self, names: &Names, attempt: AttemptId, op: SessionOp) -> OpResult {
+        if let SessionOp::Release(_) | SessionOp::Leave = op {
+            return self.release(names, attempt, op);
         }
         let mut core = self.lock();
         core.now();
-        if let Call::Stop(_) = call {
+        if let SessionOp::Stop(_) = op {
             core.drop_answered_doubt();
             self.suspect_path(&core);
         }
-        let result = core.session.call(names, attempt, call, Instant::now);
-        match call {
+        let result = core.session.apply(names, attempt, op, Instant::now);
+        match op {
             // The attempt has stopped, and the connection has no lock left. Nobody needs the remaining replies, so do not wake
             // the keep-alive thread for them. With reservations they are needed: a process that is about to exit may be waiting
             // to hear that its entry is removed.
-            Call::Stop(_)
+            SessionOp::Stop(_)
                 if !core.session.is_shared()
                     && core.session.has_no_locks()
                     && !core.session.may_reserve()
@@ -134,7 +134,7 @@ impl Connection {
             {
                 self.pause_polling(&mut core, UNREAD_AFTER_STOP)
             }
-            Call::BeginPeriod(_) | Call::RemovePeriod(_) | Call::Shorten(_) => {
+            SessionOp::BeginPeriod(_) | SessionOp::RemovePeriod(_) | SessionOp::Shorten(_) => {
                 core.polling_pause = PollingPause::No
             }
             _ => {}
@@ -143,24 +143,24 @@ impl Connection {
         result
     }
 
-    fn release(&self, names: &Names, attempt: AttemptId, call: Call) -> CallResult {
+    fn release(&self, names: &Names, attempt: AttemptId, op: SessionOp) -> OpResult {
         let mut core = self.lock_to_write();
         let now = core.now();
         core.polling_pause = PollingPause::No;
-        if matches!(call, Call::Release(Ask::After(_)))
+        if matches!(op, SessionOp::Release(Ask::After(_)))
             && !core.session.is_shared()
             && !core.session.is_busy(names)
         {
             self.pause_polling(&mut core, UNREAD_AFTER_RELEASE);
         }
-        let result = core.session.call(names, attempt, call, Instant::now);
+        let result = core.session.apply(names, attempt, op, Instant::now);
         if !self.write_or_pass(&mut core, now) {
             return result;
         }
         // Polling of the socket may have been paused above, so that the replies to the release wake no thread. Keep that pause
         // only if a held lock was released and all commands are sent. The other cases are rare, or somebody waits for their
         // replies.
-        if !matches!(result, CallResult::Released(Stopped::Held)) || !core.session.has_sent_all() {
+        if !matches!(result, OpResult::Released(Stopped::Held)) || !core.session.has_sent_all() {
             core.polling_pause = PollingPause::No;
         }
         self.update(&mut core);

@@ -6,14 +6,14 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::{Connection, Core, Guard, ServedBy};
+use super::{Connection, Core, CoreGuard, ServedBy};
 use crate::connection::session::AttemptId;
 use crate::protocol::{Names, Phase};
 use crate::redis::transport::await_any;
 use crate::runtime::Waker;
 
 /// An acquire whose thread can serve the connection while it waits: read the socket, and run the session's timers.
-pub(crate) trait Waiter {
+pub(crate) trait ServingThread {
     fn names(&self) -> &Names;
     fn attempt(&self) -> AttemptId;
     /// Whether the state of the lock has changed, so that the thread has to stop serving and act on it.
@@ -60,7 +60,7 @@ impl Service {
 impl Connection {
     /// Serves the connection in the calling thread, and then leaves it to the keep-alive thread. This saves thread
     /// switches, because the calling thread polls the sockets itself.
-    pub(crate) fn serve(&self, waiter: &impl Waiter, service: Service) {
+    pub(crate) fn serve(&self, waiter: &impl ServingThread, service: Service) {
         let mut waker: Option<Arc<Waker>> = None;
         let mut has_waited = false;
         loop {
@@ -108,7 +108,12 @@ impl Connection {
 
     /// Creates the waker of a calling thread that continues to serve the connection. `None` if the keep-alive thread
     /// has to take over.
-    fn new_waker(&self, core: &Core, waiter: &impl Waiter, service: Service) -> Option<Arc<Waker>> {
+    fn new_waker(
+        &self,
+        core: &Core,
+        waiter: &impl ServingThread,
+        service: Service,
+    ) -> Option<Arc<Waker>> {
         if matches!(service, Service::Join(_)) || core.session.is_shared() {
             return None;
         }
@@ -117,7 +122,7 @@ impl Connection {
         Some(waker)
     }
 
-    pub(super) fn leave_to_keep_alive(&self, mut core: Guard<'_>) {
+    pub(super) fn leave_to_keep_alive(&self, mut core: CoreGuard<'_>) {
         core.served_by = ServedBy::KeepAlive(None);
         self.update(&mut core);
     }

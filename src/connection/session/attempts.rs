@@ -1,4 +1,4 @@
-//! What the locks ask of a session: to add an attempt, and then to carry out each [`Call`] for it.
+//! What the locks ask of a session: to add an attempt, and then to carry out each [`SessionOp`] for it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ const SLOW_LEAVE: Duration = Duration::from_secs(1);
 
 /// What a lock object asks of the connection of one of its attempts. The result is `Done` unless it says otherwise.
 #[derive(Clone, Copy, Debug)]
-pub enum Call {
+pub enum SessionOp {
     /// When did the server last show progress? The result is `Progressed`.
     Progress,
     /// Stop the attempt unless it holds. The result is `Stopped`.
@@ -30,7 +30,7 @@ pub enum Call {
     /// Release the lock. The result is `Released`.
     Release(Ask),
     /// Like `Release(Ask::Never)`, for a member that has stayed on the lock channel after its hold, for a grace or a period. No
-    /// release is running that could return the connection to the pool, so the lock's driver does that after this call.
+    /// release is running that could return the connection to the pool, so the lock's driver does that after this operation.
     Leave,
     /// Read what the server has sent so far. The result is `CaughtUp`.
     CatchUp,
@@ -46,12 +46,12 @@ pub enum Call {
     CloseKeptSockets,
 }
 
-/// The result of a [`Call`].
+/// The result of a [`SessionOp`].
 #[derive(Debug)]
-pub enum CallResult {
-    /// The call has nothing to report.
+pub enum OpResult {
+    /// The operation has nothing to report.
     Done,
-    /// The answer to `Call::Progress`: when the server last completed a step of the attempt, if it has. An acquire's first
+    /// The answer to `SessionOp::Progress`: when the server last completed a step of the attempt, if it has. An acquire's first
     /// attempt may outlast its timeout while such steps keep coming.
     Progressed(Option<Instant>),
     /// The attempt has stopped.
@@ -138,35 +138,35 @@ impl<T: Transport> Session<T> {
     }
 
     /// Carries out a call for an attempt. Both the real connection and the simulator use this function.
-    pub(crate) fn call(
+    pub(crate) fn apply(
         &mut self,
         names: &Names,
         attempt: AttemptId,
-        call: Call,
+        op: SessionOp,
         clock: impl Fn() -> Instant,
-    ) -> CallResult {
-        use CallResult::{CaughtUp, Done, Progressed, Released};
-        match call {
-            Call::Progress => return Progressed(self.progressed_at(names, attempt)),
-            Call::Stop(stop) => return self.stop(names, attempt, stop, clock),
-            Call::Release(ask) => return Released(self.release(names, attempt, ask, clock)),
-            Call::Leave => return Released(self.release(names, attempt, Ask::Never, clock)),
-            Call::CatchUp => {
+    ) -> OpResult {
+        use OpResult::{CaughtUp, Done, Progressed, Released};
+        match op {
+            SessionOp::Progress => return Progressed(self.progressed_at(names, attempt)),
+            SessionOp::Stop(stop) => return self.stop(names, attempt, stop, clock),
+            SessionOp::Release(ask) => return Released(self.release(names, attempt, ask, clock)),
+            SessionOp::Leave => return Released(self.release(names, attempt, Ask::Never, clock)),
+            SessionOp::CatchUp => {
                 self.catch_up(Duration::MAX, clock);
                 return CaughtUp;
             }
-            Call::BeginPeriod(span) => {
+            SessionOp::BeginPeriod(span) => {
                 self.tell_hold(names, attempt, hold::Input::BeginPeriod(span), clock())
             }
-            Call::RemovePeriod(sender) => self.remove_period(names, attempt, sender, clock()),
-            Call::Shorten(timeouts) => {
+            SessionOp::RemovePeriod(sender) => self.remove_period(names, attempt, sender, clock()),
+            SessionOp::Shorten(timeouts) => {
                 self.shortened = self.shortened.min(timeouts.certain_for());
                 self.tell_hold(names, attempt, hold::Input::Shorten(timeouts), clock());
             }
-            Call::GiveUpHold => {
+            SessionOp::GiveUpHold => {
                 self.change(names, clock(), |channel, _, _| channel.give_up_hold(attempt));
             }
-            Call::CloseKeptSockets => {
+            SessionOp::CloseKeptSockets => {
                 self.close_kept_sockets();
                 return Done;
             }
@@ -259,13 +259,13 @@ impl<T: Transport> Session<T> {
         attempt: AttemptId,
         stop: Stop,
         clock: impl Fn() -> Instant,
-    ) -> CallResult {
+    ) -> OpResult {
         // Get the error first. Stopping the attempt may end the connection, which then no longer knows what it was waiting for.
         let no_answer = self.no_answer();
         // A grant, or the end of the connection, may have arrived already.
         let (_, now) = self.catch_up_now(Duration::MAX, &clock);
         let stopped = self.leave(names, attempt, (stop, false), now, clock);
-        CallResult::Stopped { stopped, no_answer, holder: "another client" }
+        OpResult::Stopped { stopped, no_answer, holder: "another client" }
     }
 
     fn leave(

@@ -17,29 +17,29 @@ use crate::base::loss::LossReason;
 use crate::protocol::{Names, Stake};
 
 /// The key of a lock: its channel.
-struct Key(Arc<Names>);
+struct ChannelKey(Arc<Names>);
 
-impl Ord for Key {
+impl Ord for ChannelKey {
     fn cmp(&self, other: &Self) -> Ordering {
         self.0.channel().as_bytes().cmp(other.0.channel().as_bytes())
     }
 }
 
-impl PartialOrd for Key {
+impl PartialOrd for ChannelKey {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Key {
+impl PartialEq for ChannelKey {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Key {}
+impl Eq for ChannelKey {}
 
-impl Borrow<[u8]> for Key {
+impl Borrow<[u8]> for ChannelKey {
     fn borrow(&self) -> &[u8] {
         self.0.channel().as_bytes()
     }
@@ -48,7 +48,7 @@ impl Borrow<[u8]> for Key {
 #[derive(Default)]
 pub(super) struct Channels {
     /// Boxed, because each node of the map has space for eleven values.
-    states: BTreeMap<Key, Box<ChannelState>>,
+    states: BTreeMap<ChannelKey, Box<ChannelState>>,
     /// The locks that have timers, by the time of the next one.
     timers: BTreeMap<(Instant, u64), Arc<Names>>,
     /// The locks that can have grants to report.
@@ -82,7 +82,7 @@ impl Channels {
         membership.set_serial(self.next_number);
         let (names, number) = (membership.names(), self.next_number + 1);
         let new = || Box::new(ChannelState::new(names.clone(), number));
-        self.states.entry(Key(names.clone())).or_insert_with(new);
+        self.states.entry(ChannelKey(names.clone())).or_insert_with(new);
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &Names> {

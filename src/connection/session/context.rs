@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::redis::server::RespStream;
 
 /// The current time, and the stream in which commands for the server are queued.
-pub(super) struct Context<'a, T> {
+pub(super) struct SessionContext<'a, T> {
     pub(super) now: Instant,
     pub(super) stream: &'a mut RespStream<T>,
 }

@@ -56,13 +56,13 @@ impl Question {
 }
 
 /// Lets an inquirer whose question waits in the send queue see whether the server still answers earlier commands.
-pub struct Backlog {
+pub struct SendBacklog {
     answered: Arc<AtomicU64>,
     seen: u64,
     pub(crate) is_window_full: bool,
 }
 
-impl Backlog {
+impl SendBacklog {
     /// Whether the server has answered any command since the last call.
     pub(crate) fn moves(&mut self) -> bool {
         let answered = self.answered.load(Ordering::Relaxed);
@@ -90,7 +90,7 @@ pub enum Response {
 pub trait Inquirer: Send + Sync {
     fn hear(&self, response: Response);
     /// Reports that the question cannot be sent yet. The backlog shows whether the server is making progress.
-    fn wait_for(&self, _: Backlog) {}
+    fn wait_for(&self, _: SendBacklog) {}
 }
 
 /// A question about the semaphore with this gate.
@@ -138,7 +138,7 @@ impl Inquiries {
             && let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade)
         {
             let seen = self.answered.load(Ordering::Relaxed);
-            inquirer.wait_for(Backlog {
+            inquirer.wait_for(SendBacklog {
                 answered: self.answered.clone(),
                 seen,
                 is_window_full: !has_room,

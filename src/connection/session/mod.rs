@@ -5,7 +5,7 @@
 //! the [`request`]s that the membership serves.
 //!
 //! This folder may use `protocol`, and all of `redis` but `memory`. It starts no thread, locks no mutex and reads
-//! no clock. What it needs of its lock objects it asks their [`RequestObserver`].
+//! no clock. What it needs of its lock objects it asks their [`RequestListener`].
 //!
 //! Start with `Session::process` in [`session`]: it writes, reads, and runs the timers. The calls of the locks are
 //! in [`attempts`].
@@ -30,13 +30,13 @@ mod sweeps;
 mod usage;
 mod writer_signs;
 
-pub use attempts::{Ask, Call, CallResult};
+pub use attempts::{Ask, OpResult, SessionOp};
 pub use busy_locks::{BusyLocks, Contention};
 pub use channel::Stopped;
 pub use events::{AttemptId, Obstacle, Orphan, RequestEvent, WaitChange};
-pub(crate) use events::{Eviction, RequestObserver};
+pub(crate) use events::{Eviction, RequestListener};
 pub use inquiries::Inquiry;
-pub(crate) use inquiries::{Backlog, Counts, Inquirer, Question, Response};
+pub(crate) use inquiries::{Counts, Inquirer, Question, Response, SendBacklog};
 pub(crate) use list_cache::{ClientListCache, SharedListCache};
 pub use master_check::MasterCheck;
 pub(crate) use master_check::RefusingMaster;

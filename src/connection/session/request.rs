@@ -1,19 +1,21 @@
-//! The part of a membership that belongs to one acquire. It turns the outputs of its [`Hold`] into commands and events, and
+//! The part of a membership that belongs to one acquire. It turns the outputs of its [`HoldMachine`] into commands and events, and
 //! decides nothing.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::context::Context;
-use super::events::{AttemptId, Obstacle, RequestEvent, RequestObserver, WaitChange};
+use super::context::SessionContext;
+use super::events::{AttemptId, Obstacle, RequestEvent, RequestListener, WaitChange};
 use super::fault::Fault;
 use super::usage::Comeback;
 use crate::base::error::{Error, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::protocol::hold::{self, End, Ending, Failure, KeyCheck, Output};
 use crate::protocol::wire::{self, HolderInfo};
-use crate::protocol::{Answer, Claim, Contender, Entry, Hold, Mode, Names, Phase, State, Tokens};
+use crate::protocol::{
+    Claim, Contender, Entry, HoldMachine, Mode, Names, Phase, PongState, State, Tokens,
+};
 use crate::redis::resp::{ClaimArguments, Commands, ListedEntry};
 use crate::redis::transport::Transport;
 
@@ -23,9 +25,9 @@ const GONE: &str = "the reservation is gone: it has expired, or its key was remo
 
 /// One acquire on a connection: its hold, and the observer that gets its events.
 pub(crate) struct Request {
-    pub(super) observer: Arc<dyn RequestObserver>,
+    pub(super) listener: Arc<dyn RequestListener>,
     attempt: AttemptId,
-    pub(super) hold: Hold,
+    pub(super) hold: HoldMachine,
     /// The next timer of the hold.
     pub(super) timer: Option<Instant>,
     since: Since,
@@ -40,11 +42,11 @@ pub(crate) struct Request {
 
 /// The observers of requests that have ended. The caller drops them when it holds no mutex that they may need.
 #[derive(Default)]
-pub(crate) struct Ended(Vec<Arc<dyn RequestObserver>>);
+pub(crate) struct Ended(Vec<Arc<dyn RequestListener>>);
 
 impl Ended {
     pub(super) fn push(&mut self, request: Request) {
-        self.0.push(request.observer);
+        self.0.push(request.listener);
     }
 
     pub(super) fn extend(&mut self, requests: impl IntoIterator<Item = Request>) {
@@ -76,7 +78,7 @@ struct BlockingEntries {
 }
 
 /// The member through which a request waits or holds.
-pub(super) struct Member<'a> {
+pub(super) struct MembershipView<'a> {
     pub(super) names: &'a Arc<Names>,
     pub(super) contender: &'a Contender,
     /// Whether a grant needs a recent answer of the server that it is still the master.
@@ -104,14 +106,14 @@ impl Since {
 
 impl Request {
     pub(crate) fn new(
-        observer: Arc<dyn RequestObserver>,
+        listener: Arc<dyn RequestListener>,
         attempt: AttemptId,
-        hold: Hold,
+        hold: HoldMachine,
         tokens: Option<Tokens>,
         now: Instant,
     ) -> Self {
         Self {
-            observer,
+            listener,
             attempt,
             hold,
             timer: None,
@@ -215,7 +217,7 @@ impl Request {
     }
 
     pub(super) fn notify(&self, event: RequestEvent) {
-        self.observer.notify(self.attempt, event);
+        self.listener.notify(self.attempt, event);
     }
 
     pub(super) fn notify_wait(&self, change: WaitChange) {
@@ -224,9 +226,9 @@ impl Request {
 
     /// What other clients can learn about the acquire.
     pub(super) fn holder_info(&self, now: Instant) -> HolderInfo {
-        let holder_info = self.observer.holder_info();
+        let holder_info = self.listener.holder_info();
         holder_info.map_or_else(HolderInfo::default, |holder_info| HolderInfo {
-            since_ms: Some(self.since.unix_ms(now, || self.observer.unix_ms())),
+            since_ms: Some(self.since.unix_ms(now, || self.listener.unix_ms())),
             ..holder_info
         })
     }
@@ -293,11 +295,12 @@ impl Request {
     /// Carries out the outputs of its hold. Returns why the connection has to end, if it has to.
     pub(super) fn carry_out<T: Transport>(
         &mut self,
-        member: &Member<'_>,
+        membership: &MembershipView<'_>,
         commands: &mut Commands,
-        cx: &mut Context<T>,
+        cx: &mut SessionContext<T>,
     ) -> Option<Fault> {
-        let (names, id, mode) = (member.names, member.contender.id(), member.contender.wants());
+        let (names, id, mode) =
+            (membership.names, membership.contender.id(), membership.contender.wants());
         while let Some(output) = self.hold.next_output() {
             match output {
                 Output::CheckKeys
@@ -311,21 +314,21 @@ impl Request {
                         hold::Input::KeysChecked(KeyCheck::Forbidden),
                     );
                 }
-                Output::Claim(claim) => self.claim(claim, member, commands, cx),
-                Output::Unreserve => self.unreserve(member, commands),
+                Output::Claim(claim) => self.claim(claim, membership, commands, cx),
+                Output::Unreserve => self.unreserve(membership, commands),
                 Output::DrawToken => {
                     if let Some(tokens) = &self.tokens {
                         commands.draw_token(names, **tokens);
                     }
                 }
                 Output::AskAlive => {
-                    if member.needs_role {
+                    if membership.needs_role {
                         cx.stream.ask_role(names, cx.now);
                     }
                     commands.alive();
                 }
                 Output::StorePeriod(span) => {
-                    let pong = wire::as_period(self.pong(member, cx.now, cx.stream.database()));
+                    let pong = wire::as_period(self.pong(membership, cx.now, cx.stream.database()));
                     cx.stream.reservations.ask_memory_policy(commands);
                     commands.begin_period(self.attempt.hold, names, mode, span, &pong);
                 }
@@ -340,7 +343,7 @@ impl Request {
                 Output::Confirmed(at) if self.reserved.is_some() => {
                     self.notify(RequestEvent::Renewed(at));
                 }
-                Output::Confirmed(at) => self.observer.confirm(at),
+                Output::Confirmed(at) => self.listener.confirm(at),
                 Output::Granted(token) => {
                     self.begin_hold(cx.now);
                     self.notify(RequestEvent::Granted { id, token });
@@ -353,7 +356,7 @@ impl Request {
                     self.notify(RequestEvent::Verified(cx.stream.timeline.instant(at)));
                 }
                 Output::Period(storage) => self.notify(RequestEvent::Period(storage)),
-                Output::Failed(why) => return self.fail(why, member),
+                Output::Failed(why) => return self.fail(why, membership),
                 Output::Ended(ending) => self.report_ending(ending, None),
             }
         }
@@ -361,13 +364,13 @@ impl Request {
         None
     }
 
-    fn unreserve(&self, member: &Member<'_>, commands: &mut Commands) {
+    fn unreserve(&self, membership: &MembershipView<'_>, commands: &mut Commands) {
         let Some(entry) = self.entry() else { return };
-        let term = entry.ends_pause_of(member.contender.mutation());
+        let term = entry.ends_pause_of(membership.contender.mutation());
         if let Some(term) = term.filter(|_| self.hold.is_releasing()) {
-            commands.end_pause(member.names, term, self.observer.pause(entry));
+            commands.end_pause(membership.names, term, self.listener.pause(entry));
         }
-        commands.unreserve(member.names, entry);
+        commands.unreserve(membership.names, entry);
         self.notify(RequestEvent::Unreserving);
     }
 
@@ -379,30 +382,30 @@ impl Request {
     }
 
     /// The pong that is stored with an entry, from which observers learn who the holder is.
-    fn pong(&self, member: &Member<'_>, now: Instant, database: i64) -> Vec<u8> {
-        let (id, mode) = (member.contender.id(), member.contender.wants());
+    fn pong(&self, membership: &MembershipView<'_>, now: Instant, database: i64) -> Vec<u8> {
+        let (id, mode) = (membership.contender.id(), membership.contender.wants());
         let mut info = HolderInfo { db: Some(database), ..self.holder_info(now) };
         if self.hold.is_withheld() {
             // Report the present time, and not the start of the wait: the hold begins only if this claim succeeds.
-            info.since_ms = info.since_ms.map(|_| self.observer.unix_ms());
+            info.since_ms = info.since_ms.map(|_| self.listener.unix_ms());
         }
-        let answer = Answer { state: State::Held, holds: Some(mode), elected: None };
+        let answer = PongState { state: State::Held, holds: Some(mode), elected: None };
         wire::write_pong((id, mode, None, None), answer, &info)
     }
 
     fn claim<T: Transport>(
         &mut self,
         claim: Claim,
-        member: &Member<'_>,
+        membership: &MembershipView<'_>,
         commands: &mut Commands,
-        cx: &mut Context<T>,
+        cx: &mut SessionContext<T>,
     ) {
-        let pong = &self.pong(member, cx.now, cx.stream.database());
+        let pong = &self.pong(membership, cx.now, cx.stream.database());
         let Some(Reserved { entry, comeback, .. }) = self.reserved.as_deref_mut() else { return };
         let claims = &mut cx.stream.reservations;
         claims.extend(entry);
-        let (names, pause) = (member.names, self.observer.pause(entry));
-        claims.term.mutation = member.contender.mutation();
+        let (names, pause) = (membership.names, self.listener.pause(entry));
+        claims.term.mutation = membership.contender.mutation();
         claims.ask_memory_policy(commands);
         claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, cx.now);
         // A restart or a failover may have set the fencing counter back, so a returning holder raises it to its own token. Send
@@ -431,7 +434,7 @@ impl Request {
         Fault::of_hold(reason, text)
     }
 
-    fn fail(&mut self, why: Failure, member: &Member<'_>) -> Option<Fault> {
+    fn fail(&mut self, why: Failure, membership: &MembershipView<'_>) -> Option<Fault> {
         let fault = self.fault(why);
         self.report_end(Some((fault.reason, &fault.error)));
         let ends_connection = match &self.reserved {
@@ -440,7 +443,7 @@ impl Request {
             // subscription keeps others out while the program stops its work.
             Some(reserved) => reserved.comeback.is_none(),
             // An unshared connection has to end, because nobody returns it to the pool after a failed attempt.
-            None => member.contender.shared_id().is_none(),
+            None => membership.contender.shared_id().is_none(),
         };
         ends_connection.then_some(fault)
     }
@@ -462,7 +465,7 @@ impl Request {
             && self.hold.is_blocked()
         {
             let instant = |end: Option<u64>| {
-                now.checked_add(Duration::from_millis(end?.saturating_sub(self.observer.unix_ms())))
+                now.checked_add(Duration::from_millis(end?.saturating_sub(self.listener.unix_ms())))
             };
             let obstacle = match listing.pause_ends > listing.period_ends {
                 true => instant(listing.pause_ends).map(Obstacle::Pause),

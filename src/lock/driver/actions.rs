@@ -9,9 +9,9 @@ use super::random::clock;
 use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
 use crate::connection::session::{
-    AttemptId, Call, CallResult, HoldKind, Membership, Stopped, Usage,
+    AttemptId, HoldKind, Membership, OpResult, SessionOp, Stopped, Usage,
 };
-use crate::connection::{Connection, ReplyReader, Service, Waiter};
+use crate::connection::{Connection, ReplyReader, Service, ServingThread};
 use crate::lock::state::{Action, HoldId, Input, Job, Join, LoginChange};
 use crate::protocol::hold::EntryTerm;
 use crate::protocol::{Entry, Names};
@@ -83,7 +83,7 @@ pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: 
     let pool = &core.pool;
     match action {
         Action::Join(plan) => return join(core, &plan, caller),
-        Action::Call(connection, attempt, what) => return call(core, connection, attempt, what),
+        Action::Call(connection, attempt, op) => return apply(core, connection, attempt, op),
         Action::Diagnose { error, connection, is_waiter, doubts_topology } => {
             if let Some(connection) = connection.as_ref().filter(|its| !its.has_logged_in()) {
                 pool.missed(connection.address(), &error);
@@ -109,14 +109,14 @@ pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: 
     Input::Woken
 }
 
-fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: Call) -> Input {
-    let mut result = connection.call(&core.names, attempt, call);
+fn apply(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, op: SessionOp) -> Input {
+    let mut result = connection.apply(&core.names, attempt, op);
     let is_spare = match &mut result {
-        CallResult::Stopped { stopped, holder, .. } => {
+        OpResult::Stopped { stopped, holder, .. } => {
             *holder = describe_holder(core.names.channel(), connection.address());
             stopped.was_pending()
         }
-        CallResult::Released(Stopped::Held) => matches!(call, Call::Leave),
+        OpResult::Released(Stopped::Held) => matches!(op, SessionOp::Leave),
         _ => false,
     };
     if is_spare {
@@ -243,7 +243,7 @@ struct Serving<'a> {
     attempt: AttemptId,
 }
 
-impl Waiter for Serving<'_> {
+impl ServingThread for Serving<'_> {
     fn names(&self) -> &Names {
         &self.core.names
     }

@@ -84,21 +84,21 @@ impl EventQueue {
 /// A bounded queue of events, with a pipe that is readable while the queue is not empty.
 #[derive(Debug)]
 pub(crate) struct Events {
-    queue: Mutex<Queue>,
+    queue: Mutex<QueuedEvents>,
     reader: PipeReader,
     writer: PipeWriter,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct QueuedEvents {
     /// The oldest events, up to [`MAX_EVENTS`].
     events: VecDeque<(Topic, Event)>,
     /// The events that wait for room in `events`.
-    backlog: Backlog,
+    backlog: EventBacklog,
     closed: bool,
 }
 
-impl Queue {
+impl QueuedEvents {
     fn push(&mut self, topic: Topic, event: Event) {
         match self.events.len() < MAX_EVENTS {
             true => self.events.push_back((topic, event)),
@@ -157,12 +157,12 @@ impl Topic {
 /// The events that did not fit into the queue, in order. For each lock, only the latest event of each kind (`Topic`) is kept.
 /// Events that change no lock's state, such as log lines, are dropped and counted. So the number of locks bounds the size.
 #[derive(Debug, Default)]
-struct Backlog {
+struct EventBacklog {
     by_position: BTreeMap<u64, (Topic, Event)>,
     positions: BTreeMap<Topic, u64>,
 }
 
-impl Backlog {
+impl EventBacklog {
     fn push(&mut self, topic: Topic, event: Event) {
         if let Topic::Notice(_) = topic {
             return self.count_dropped();
@@ -267,7 +267,7 @@ impl Events {
     /// Closes the queue, and wakes the threads that wait for an event.
     pub(crate) fn close(&self) {
         let mut queue = lock(&self.queue);
-        *queue = Queue { closed: true, ..Queue::default() };
+        *queue = QueuedEvents { closed: true, ..QueuedEvents::default() };
         self.raise();
     }
 

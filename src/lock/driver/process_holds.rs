@@ -10,12 +10,12 @@ use crate::lock::state::{HoldId, THIS_PROCESS};
 use crate::redis::transport::Address;
 
 /// The hash of the lock channel, and the hold. Hashing saves copying the name at each grant; a collision only changes a message.
-type Key = (u64, HoldId);
+type HoldKey = (u64, HoldId);
 
-static HOLDS: PerProcess<Mutex<BTreeMap<Key, Address>>> = PerProcess::new();
+static HOLDS: PerProcess<Mutex<BTreeMap<HoldKey, Address>>> = PerProcess::new();
 
 /// Keeps a hold in the list of this process, until this value is dropped.
-pub(super) struct ProcessHold(Key);
+pub(super) struct ProcessHold(HoldKey);
 
 impl ProcessHold {
     pub(super) fn new(channel: &str, hold: HoldId, server: &Address) -> Self {
@@ -48,7 +48,7 @@ pub(super) fn describe_holder(channel: &str, server: &Address) -> &'static str {
     }
 }
 
-fn holds() -> Option<MutexGuard<'static, BTreeMap<Key, Address>>> {
+fn holds() -> Option<MutexGuard<'static, BTreeMap<HoldKey, Address>>> {
     HOLDS.get_or_make(|_| true, || Ok(Mutex::default())).ok().map(|(holds, _)| lock(holds))
 }
 

@@ -280,7 +280,7 @@ impl LockCore {
         timeout: Duration,
     ) -> Option<bool> {
         let (sender, answer) = Oneshot::with_sender();
-        let inquirer: Arc<dyn Inquirer> = Arc::new(Count(Mutex::new(Some(sender))));
+        let inquirer: Arc<dyn Inquirer> = Arc::new(CountInquirer(Mutex::new(Some(sender))));
         connection.inquire(Inquiry {
             gate: self.names.clone(),
             question: count,
@@ -291,9 +291,9 @@ impl LockCore {
 }
 
 /// Tells a waiting thread whether any of the counted channels has a subscriber.
-struct Count(Mutex<Option<Sender<bool>>>);
+struct CountInquirer(Mutex<Option<Sender<bool>>>);
 
-impl Inquirer for Count {
+impl Inquirer for CountInquirer {
     fn hear(&self, response: Response) {
         if let (Some(sender), Response::Counts(counts)) = (lock(&self.0).take(), response) {
             sender.send(counts.followed.contains(&true));

@@ -28,14 +28,14 @@ struct State {
     turn: Option<Duration>,
     /// The program's own deadline for the next acquire.
     deadline: Option<Instant>,
-    acquire: Option<Acquire>,
+    acquire: Option<TalliedAcquire>,
     unanswered: Option<Unanswered>,
     is_held: bool,
     /// How many of the object's single locks are away.
     away: usize,
 }
 
-struct Acquire {
+struct TalliedAcquire {
     begun: Instant,
     /// How long the caller had waited for its turn at the lock object, before `begun`.
     turn: Duration,
@@ -56,7 +56,7 @@ impl Tally {
         let turn = state.turn.take();
         let begun = Instant::now();
         state.unanswered = Some(Unanswered::after(state.unanswered.take(), begun));
-        state.acquire = Some(Acquire {
+        state.acquire = Some(TalliedAcquire {
             begun,
             turn: turn.unwrap_or_default(),
             has_waited: turn.is_some(),
@@ -106,7 +106,7 @@ impl Tally {
         }
     }
 
-    fn set_stalled(&self, acquire: &mut Acquire, is_stalled: bool) {
+    fn set_stalled(&self, acquire: &mut TalliedAcquire, is_stalled: bool) {
         if std::mem::replace(&mut acquire.is_stalled, is_stalled) != is_stalled {
             self.counters.stalls(is_stalled);
         }

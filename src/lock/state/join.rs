@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use super::arrival::Arrival;
 use super::settings::Settings;
 use crate::connection::session::{
-    AttemptId, Comeback, HoldKind, Membership, Request, RequestObserver, Usage,
+    AttemptId, Comeback, HoldKind, Membership, Request, RequestListener, Usage,
 };
 use crate::protocol::hold::Rules;
-use crate::protocol::{Contender, Entry, Hold, HolderId, Mode, Timing};
+use crate::protocol::{Contender, Entry, HoldMachine, HolderId, Mode, Timing};
 
 /// How an attempt, or a holder that returns, joins the lock channel.
 pub struct Join {
@@ -26,10 +26,10 @@ pub struct Join {
     pub(super) mode: Mode,
     /// The member's id. For a holder that returns, that of its reservation.
     pub id: HolderId,
-    pub(super) purpose: Purpose,
+    pub(super) purpose: JoinPurpose,
 }
 
-pub(super) enum Purpose {
+pub(super) enum JoinPurpose {
     Acquire { is_impatient: bool, expected: Expected },
     Return { comeback: Comeback, entry: Box<Entry>, random: u64 },
 }
@@ -49,7 +49,7 @@ impl Join {
     pub(crate) fn membership(
         &self,
         settings: &Settings,
-        observer: Arc<dyn RequestObserver>,
+        listener: Arc<dyn RequestListener>,
         entry: impl FnOnce(HolderId, Mode) -> Entry,
         clock: Arrival,
         now: Instant,
@@ -57,7 +57,7 @@ impl Join {
         let HoldKind { timeouts, usage } = self.kind;
         let timing = |non_blocking| Timing { non_blocking, ..settings.timing };
         let (contender, comeback) = match self.purpose {
-            Purpose::Acquire { is_impatient, expected } => {
+            JoinPurpose::Acquire { is_impatient, expected } => {
                 let contender = Contender::new(self.id, self.mode, timing(is_impatient))
                     .with_clock(clock.first_id())
                     .drawing_token(settings.tokens.is_some())
@@ -65,7 +65,7 @@ impl Join {
                 (expected.prepare(contender), None)
             }
             // A holder returns under a new id, because the server may still count its old connection under the old one.
-            Purpose::Return { comeback, random, .. } => {
+            JoinPurpose::Return { comeback, random, .. } => {
                 let id = clock.id(random, self.kind);
                 (Contender::new(id, self.mode, timing(false)).returning(), Some(comeback))
             }
@@ -83,15 +83,15 @@ impl Join {
             has_periods: settings.has_periods,
             period: Some(settings.hold_at_least).filter(|span| is_new && !span.is_zero()),
         };
-        let mut hold = Hold::new(rules, contender.mutation());
+        let mut hold = HoldMachine::new(rules, contender.mutation());
         if let Some(comeback) = comeback {
             hold = hold.returning(comeback.confirmed);
         }
-        let mut request = Request::new(observer, self.attempt, hold, tokens, now);
+        let mut request = Request::new(listener, self.attempt, hold, tokens, now);
         if rules.reserves {
             let entry = match &self.purpose {
-                Purpose::Acquire { .. } => entry(self.id, self.mode),
-                Purpose::Return { entry, .. } => Entry::clone(entry),
+                JoinPurpose::Acquire { .. } => entry(self.id, self.mode),
+                JoinPurpose::Return { entry, .. } => Entry::clone(entry),
             };
             request = request.reserving(entry, comeback);
         }

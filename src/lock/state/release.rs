@@ -6,7 +6,7 @@ use super::io::{Action, Input, Notice, Outbox};
 use super::returning::Return;
 use super::settings::Settings;
 use crate::base::error::{Error, Status};
-use crate::connection::session::{Ask, AttemptId, Call, CallResult, Orphan, Stopped};
+use crate::connection::session::{Ask, AttemptId, OpResult, Orphan, SessionOp, Stopped};
 use crate::protocol::hold::Storage;
 
 /// How the program ends a hold.
@@ -101,10 +101,10 @@ impl<C: Clone> Releasing<C> {
         now: Instant,
     ) -> Action<C> {
         let connection = &self.connection;
-        let call = |call| Action::Call(connection.clone(), attempt, call);
-        if let Input::Called(CallResult::Released(stopped)) = input {
+        let action_for = |op| Action::Call(connection.clone(), attempt, op);
+        if let Input::Called(OpResult::Released(stopped)) = input {
             if let Some(returning) = self.returning.take() {
-                outbox.chores.push_back(call(Call::CloseKeptSockets));
+                outbox.chores.push_back(action_for(SessionOp::CloseKeptSockets));
                 outbox.notices.push_back(Notice::Orphaned(
                     attempt,
                     Orphan::Reservation(returning.entry.clone()),
@@ -128,15 +128,15 @@ impl<C: Clone> Releasing<C> {
         }
         let end = |outcome| Action::End(outcome, self.is_spare.then(|| connection.clone()));
         match (self.until, input) {
-            (None, _) => call(Call::Release(self.ask(settings))),
+            (None, _) => action_for(SessionOp::Release(self.ask(settings))),
             _ if self.is_confirmed => end(Ok(())),
             (Some(until), _) if now < until => Action::Wait(Some(until)),
-            (_, Input::Called(CallResult::CaughtUp)) => end(Err(Error::new(
+            (_, Input::Called(OpResult::CaughtUp)) => end(Err(Error::new(
                 Status::Timeout,
                 "the server has not confirmed the release in time",
             ))),
             // Read once more before giving up: this process may have been suspended, with the answer unread.
-            _ => call(Call::CatchUp),
+            _ => action_for(SessionOp::CatchUp),
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::io::Action;
 use crate::base::loss::Loss;
-use crate::connection::session::{AttemptId, Call};
+use crate::connection::session::{AttemptId, SessionOp};
 use crate::protocol::Entry;
 
 /// The time between two tries to return. The first try begins at once.
@@ -78,7 +78,7 @@ impl<C: Clone> Return<C> {
 
     /// Ends the memberships on the hold's connection, and on that of the latest try.
     pub(super) fn give_up(self, old: C, attempt: AttemptId, chores: &mut VecDeque<Action<C>>) {
-        chores.push_back(Action::Call(old, attempt, Call::GiveUpHold));
+        chores.push_back(Action::Call(old, attempt, SessionOp::GiveUpHold));
         if let Some(connection) = self.connection {
             chores.extend(end_try(connection, attempt));
         }
@@ -87,7 +87,7 @@ impl<C: Clone> Return<C> {
 
 /// The actions that end a try to return that is no longer wanted, and close its connection.
 pub(super) fn end_try<C: Clone>(connection: C, attempt: AttemptId) -> [Action<C>; 2] {
-    [Action::Call(connection.clone(), attempt, Call::GiveUpHold), Action::Discard(connection)]
+    [Action::Call(connection.clone(), attempt, SessionOp::GiveUpHold), Action::Discard(connection)]
 }
 
 /// The loss of a holder that has not returned by its deadline. `failure` says why its latest try has failed.

@@ -11,7 +11,7 @@ use std::hash::{Hash, Hasher};
 use super::inheritance::{Arrived, Heir};
 use super::io::{Output, Phase};
 use super::line::step_of;
-use super::stage::Comeback;
+use super::stage::Rejoin;
 use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Time};
 
 impl Contender {
@@ -95,7 +95,7 @@ impl Contender {
     /// Gives up the place and the seat of an earlier request. The heir joins as a newcomer, with its own id and ticket.
     pub(super) fn start_anew(&mut self, now: Time) {
         let Some(heir) = self.inheritance.start_anew(self.number + 1) else { return };
-        self.back_off(Comeback::As(heir.id));
+        self.back_off(Rejoin::As(heir.id));
         if self.has_seat() {
             self.outputs.push_back(Output::DropSeat { confirm: false });
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::protocol::message::{
-    Answer, Audience, Call, Come, Count, Counter, Event, Front, Ping, Record,
+    Audience, Call, ChannelEvent, Come, Count, Counter, Front, Ping, PongState, Record,
 };
 use crate::protocol::timeouts::{announced_in, drift_in};
 use crate::protocol::{HolderId, ReplyTo, SharedConnectionId, Ticket, Time};
@@ -45,7 +45,7 @@ pub enum Input {
         record: Record,
     },
     /// A message on the lock's events channel: a member has left, or all waiters have to back off for foreign members.
-    Event(Event),
+    Event(ChannelEvent),
     /// The server has executed the own ping `number`.
     Asked {
         /// The number of the ping.
@@ -200,7 +200,7 @@ pub enum Output {
         /// The response channel.
         to: ReplyTo,
         /// The answer.
-        answer: Answer,
+        answer: PongState,
     },
     /// The contender holds the lock from now on.
     Granted,
@@ -238,7 +238,7 @@ pub enum Output {
         /// Until when the lock is left to the foreign members.
         until: Time,
     },
-    /// Offer a turn to the foreign members: publish [`Event::Turn`], unless other members have done
+    /// Offer a turn to the foreign members: publish [`ChannelEvent::Turn`], unless other members have done
     /// so several times in the last seconds.
     OfferTurn,
     /// The contender has left, and the connection is free again.

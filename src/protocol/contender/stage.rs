@@ -39,7 +39,7 @@ pub(super) enum Stage {
     InLine,
     /// The contender has sent the commands to leave the lock channel, and waits for the server's confirmation. It will join
     /// again.
-    BackingOff(Comeback),
+    BackingOff(Rejoin),
     /// The contender is off the lock channel, because it backs off for a foreign member.
     BackedOff(Absence),
     /// The contender is on the lock channel, and holds the lock.
@@ -125,7 +125,7 @@ impl Waiting {
 
 /// How a contender comes back to the lock channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Comeback {
+pub(super) enum Rejoin {
     /// At once, with this id. A higher id than before puts the contender after the members that came before it.
     As(HolderId),
     /// After a foreign member has had time to take the lock.
@@ -231,10 +231,10 @@ impl Hash for Stage {
                 (&waiting.foreign_readers, waiting.hurries, waiting.has_met_all).hash(hasher);
             }
             Self::EnteringLine { has_drawn } => has_drawn.hash(hasher),
-            Self::BackingOff(Comeback::As(id)) => id.hash(hasher),
+            Self::BackingOff(Rejoin::As(id)) => id.hash(hasher),
             Self::Leaving { held } => held.hash(hasher),
             Self::BackedOff(absence) => absence.is_before_join().hash(hasher),
-            Self::BackingOff(Comeback::Later(_))
+            Self::BackingOff(Rejoin::Later(_))
             | Self::DrawingTicket
             | Self::InLine
             | Self::Held(_)

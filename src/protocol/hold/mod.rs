@@ -1,10 +1,10 @@
 //! Whether a grant counts, and until when.
 //!
-//! A [`Contender`](super::Contender) decides who is next among the members of a lock channel. Only a [`Hold`] reports that grant
+//! A [`Contender`](super::Contender) decides who is next among the members of a lock channel. Only a [`HoldMachine`] reports that grant
 //! to the program. It first waits until no other hold's entry is in the way, and until it has what it needs: its reservation, a
 //! fencing token, and a recent answer of the server. [`Deadline`] says how long the program may then rely on the lock.
 //!
-//! Tell the hold each [`Input`], and carry out its [`Output`]s. Start with [`Hold::handle`].
+//! Tell the hold each [`Input`], and carry out its [`Output`]s. Start with [`HoldMachine::handle`].
 
 mod deadline;
 mod io;
@@ -18,7 +18,8 @@ pub use io::{
     Storage, StoredEntry, Timer, Verdict,
 };
 pub use reservation::{ASK_IN_PAUSE, reservation_life};
-pub use state::Hold;
+pub use state::HoldMachine;
 
-/// The name under which earlier releases export this type.
+// The names under which earlier releases export these types.
 pub use io::KeyCheck as Look;
+pub use state::HoldMachine as Hold;

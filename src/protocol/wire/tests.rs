@@ -116,7 +116,7 @@ fn a_written_pong_reads_back_unchanged() {
             let left = [(State::Leaving, None), (State::Leaving, Some(wants))];
             for (state, holds) in [(State::Waiting, None), held, left[0], left[1]] {
                 let answer =
-                    Answer { state, holds, elected: (state != State::Held).then_some(true) };
+                    PongState { state, holds, elected: (state != State::Held).then_some(true) };
                 let read = read_pong(&write_pong((ID, wants, None, None), answer, &holder_info), 0);
                 let standing = Standing::Queue { wants, state };
                 assert_eq!(
@@ -131,7 +131,7 @@ fn a_written_pong_reads_back_unchanged() {
 
 #[test]
 fn a_written_event_reads_back_unchanged() {
-    for event in [Event::Left(ID), Event::Turn] {
+    for event in [ChannelEvent::Left(ID), ChannelEvent::Turn] {
         assert_eq!(read_event(&write_event(event)), Some(event));
     }
 }
@@ -144,7 +144,7 @@ fn foreign_members_read_the_right_mode_in_a_pong() {
         assert_eq!((&fields["holder_id"], &fields["protocol"]), (&HEX.into(), &1.into()));
         (fields["mode"].as_str().unwrap().to_owned(), fields["elected"].as_bool())
     };
-    let answer = |state, holds, elected| fields(Answer { state, holds, elected });
+    let answer = |state, holds, elected| fields(PongState { state, holds, elected });
     assert_eq!(answer(State::Waiting, None, Some(true)), ("pending".to_owned(), Some(true)));
     assert_eq!(answer(State::Held, Some(Mode::Shared), None), ("shared".to_owned(), None));
     assert_eq!(answer(State::Leaving, Some(Mode::Shared), None), ("shared".to_owned(), None));
@@ -338,7 +338,7 @@ fn a_truncated_message_is_not_a_message() {
     let asker = Asker::Member { id: ID, wants: Mode::Shared, shared_id: None, ticket: None };
     let ping = write_ping(&names, &Ping::new(ReplyTo::Token(9), asker, Audience::All));
     (0..ping.len()).for_each(|end| assert_eq!(read_ping(&names, &ping[..end]), None));
-    let event = write_event(Event::Left(ID));
+    let event = write_event(ChannelEvent::Left(ID));
     (0..event.len()).for_each(|end| assert_eq!(read_event(&event[..end]), None));
     let whole = altered(json!({}));
     (0..whole.len()).for_each(|end| assert_eq!(pong(&whole[..end]), legacy()));
@@ -401,7 +401,7 @@ fn the_ticket_and_the_place_read_back_unchanged() {
         let ping = Ping::new(ReplyTo::Token(9), asker, Audience::All);
         assert_eq!(read_ping(&names, &write_ping(&names, &ping)), Some(ping));
         let (sender, holder_info) = ((ID, Mode::Exclusive, None, ticket), HolderInfo::default());
-        let answer = Answer { state: State::Waiting, holds: None, elected: Some(false) };
+        let answer = PongState { state: State::Waiting, holds: None, elected: Some(false) };
         let pong = read_pong(&write_pong(sender, answer, &holder_info), 0);
         assert_eq!((pong.record.ticket, pong.in_line), (ticket, false));
         let in_line = read_pong(&write_pong_in_line(sender, &holder_info), 0);

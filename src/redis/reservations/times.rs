@@ -62,7 +62,11 @@ impl ReservationTimes {
     /// For how long a new master must refuse this entry: the longest reservation time that a holder of the lock is known to have.
     pub(crate) fn pause(&self, names: &Names, own: &Entry) -> Duration {
         let of_objects = lock(&self.own).longest(name_of(names)).unwrap_or_default();
-        self.longest_met(names, own).unwrap_or(own.life).max(of_objects + self.extension(own))
+        let longest_met = self.longest_met(names, own);
+        if let Some(longer) = longest_met {
+            self.warn(names, longer);
+        }
+        longest_met.unwrap_or(own.life).max(of_objects + self.extension(own))
     }
 
     /// By how much this entry lasts longer because the server is watched by sentinels that the URL does not name. Other members
@@ -76,8 +80,18 @@ impl ReservationTimes {
     fn longest_met(&self, names: &Names, own: &Entry) -> Option<Duration> {
         let announced = *lock(&self.longest).get(name_of(names))?;
         let more = announced.checked_sub(announced_in(own.id.0)?)?;
-        let longer = Some(own.needed + self.extension(own) + more + drift_in(more))
-            .filter(|longer| *longer > own.life)?;
+        let longest = own.needed + self.extension(own) + more + drift_in(more);
+        (longest > own.life).then_some(longest)
+    }
+
+    /// Warns if the client has met a member whose reservation lasts longer than this entry.
+    pub(crate) fn warn_of_longer(&self, names: &Names, own: &Entry) {
+        if let Some(longer) = self.longest_met(names, own) {
+            self.warn(names, longer);
+        }
+    }
+
+    fn warn(&self, names: &Names, longer: Duration) {
         self.warning.call_once(|| {
             log::warn!(
                 target: "portalock::setup", channel = names.channel();
@@ -86,7 +100,6 @@ impl ReservationTimes {
                 longer.as_secs() + 1
             );
         });
-        Some(longer)
     }
 }
 

@@ -187,7 +187,7 @@ pub(crate) enum BadReply {
 
 /// What a refused command was for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum CommandPurpose {
     /// The command was to get a fencing token. Its refusal matters only if the member still waits for that token.
     Token,
     /// To count the members of the lock channel for a waiter. If the waiter has got the lock meanwhile, it no longer needs the
@@ -470,13 +470,15 @@ impl Expect {
 
     /// What a command that has failed on a shared connection was for. `None` if the connection has to end: the server cannot hold
     /// locks now, or a subscription would remain for good.
-    pub(crate) fn purpose(self, refusal: Option<&Refusal>) -> Option<Purpose> {
+    pub(crate) fn purpose(self, refusal: Option<&Refusal>) -> Option<CommandPurpose> {
         match self {
             _ if refusal.is_some_and(|refusal| refusal.reason == Reason::ReadOnly) => None,
-            Self::Token | Self::TimedToken => Some(Purpose::Token),
-            Self::Members(Members::Now) | Self::Writers(Members::Now) => Some(Purpose::Count),
+            Self::Token | Self::TimedToken => Some(CommandPurpose::Token),
+            Self::Members(Members::Now) | Self::Writers(Members::Now) => {
+                Some(CommandPurpose::Count)
+            }
             _ if self == Self::Alive || self.is_leave() => None,
-            _ => refusal.map(|_| Purpose::Membership),
+            _ => refusal.map(|_| CommandPurpose::Membership),
         }
     }
 

@@ -6,7 +6,7 @@ use redis::Value;
 
 use super::answer::Answer;
 use super::commands::TEST_MESSAGE;
-use super::expect::Purpose;
+use super::expect::CommandPurpose;
 use super::expected_replies::ExpectedOutcome;
 use crate::base::error::Error;
 use crate::protocol::Names;
@@ -46,7 +46,7 @@ pub(crate) enum Frame {
         /// Who sent the command.
         owner: Owner,
         /// What the command was for.
-        purpose: Purpose,
+        purpose: CommandPurpose,
         why: Error,
     },
     /// The server has refused an `UNSUBSCRIBE` of a shared connection for now, so the subscriptions remain.

@@ -39,7 +39,7 @@ pub(crate) use commands::{
 };
 pub(crate) use counts::COUNT_LIMIT;
 pub(crate) use expect::{
-    BadReply, ClaimPart, Expect, KeyCheckPart, Members, Purpose, ReplyContext, RoleQuestion,
+    BadReply, ClaimPart, CommandPurpose, Expect, KeyCheckPart, Members, ReplyContext, RoleQuestion,
     Warning, counted_writers, is_to_hello, members_of,
 };
 pub(crate) use expected_replies::{ExpectedOutcome, Match, compare};

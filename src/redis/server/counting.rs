@@ -14,7 +14,7 @@ use crate::redis::resp::{Answer, Commands, Expect, Owner, counted_writers};
 const SPACING: Duration = Duration::from_millis(10);
 
 /// One waiter's request for a count.
-pub(crate) struct Count {
+pub(crate) struct CountRequest {
     pub(crate) owner: Owner,
     pub(crate) audience: Audience,
     /// The server is not asked for its role again if it was asked within this time.
@@ -23,8 +23,8 @@ pub(crate) struct Count {
 
 /// The counts of one connection that are not answered yet.
 pub(crate) struct Counting {
-    due: VecDeque<Count>,
-    sent: VecDeque<Vec<Count>>,
+    due: VecDeque<CountRequest>,
+    sent: VecDeque<Vec<CountRequest>>,
     /// The earliest time at which the connection may send its next command that counts members for its waiters.
     next: Instant,
     commands: u64,
@@ -35,7 +35,7 @@ impl Counting {
         Self { due: VecDeque::new(), sent: VecDeque::new(), next: now, commands: 0 }
     }
 
-    pub(crate) fn add(&mut self, count: Count) {
+    pub(crate) fn add(&mut self, count: CountRequest) {
         self.due.push_back(count);
     }
 
@@ -50,7 +50,7 @@ impl Counting {
         let mut commands =
             Commands::of(&self.due.front().filter(|_| self.next <= now)?.owner.names);
         let mut bytes = 0;
-        let fits = |count: &&Count| {
+        let fits = |count: &&CountRequest| {
             bytes += count.owner.names.channel().len();
             // Keep the command within `WINDOW`, the limit for bytes in flight, because health checks have to wait until all of it
             // is sent. The factor 2 is for readers, whose count names two channels.
@@ -59,7 +59,7 @@ impl Counting {
         let number = self.due.iter().take_while(fits).count();
         let counts: Vec<_> = self.due.drain(..number).collect();
         let mut channels: Vec<Name<'_>> = Vec::with_capacity(number);
-        for Count { owner: Owner { names, .. }, audience, .. } in &counts {
+        for CountRequest { owner: Owner { names, .. }, audience, .. } in &counts {
             channels.push(names.channel().into());
             channels
                 .extend((*audience == Audience::Writers).then(|| names.mode_channel(Mode::Shared)));
@@ -85,7 +85,7 @@ impl Counting {
         product: Product,
     ) -> Option<Vec<(Owner, Answer)>> {
         let mut numbers = numbers.iter().copied();
-        let answer = |Count { owner, audience, .. }| {
+        let answer = |CountRequest { owner, audience, .. }| {
             let members = numbers.next()?;
             Some(match audience {
                 Audience::All => (owner, Answer::Counted(members)),

@@ -124,8 +124,8 @@ impl<T: Transport> Framed<T> {
         self.parser_is_dry = parsed.is_err();
         match (parsed, end) {
             (Ok(value), _) => Ok(Some(value)),
-            (Err(_), Some(End::Dry)) => Ok(None),
-            (Err(_), Some(End::Closed(error))) => Err(ConnectionError::Closed(error)),
+            (Err(_), Some(EmptyRead::Dry)) => Ok(None),
+            (Err(_), Some(EmptyRead::Closed(error))) => Err(ConnectionError::Closed(error)),
             (Err(_), None) => Err(ConnectionError::Garbage(early)),
         }
     }
@@ -138,26 +138,26 @@ impl<T: Transport> Framed<T> {
                 self.received.extend_from_slice(&buffer[..count]);
                 Ok(true)
             }
-            Err(End::Dry) => Ok(false),
-            Err(End::Closed(error)) => Err(ConnectionError::Closed(error)),
+            Err(EmptyRead::Dry) => Ok(false),
+            Err(EmptyRead::Closed(error)) => Err(ConnectionError::Closed(error)),
         }
     }
 }
 
 /// Why a read has returned no bytes.
-enum End {
+enum EmptyRead {
     Dry,
     Closed(Option<io::Error>),
 }
 
-fn read(transport: &mut impl Transport, buffer: &mut [u8]) -> Result<usize, End> {
+fn read(transport: &mut impl Transport, buffer: &mut [u8]) -> Result<usize, EmptyRead> {
     loop {
         return match transport.receive(buffer) {
-            Ok(0) => Err(End::Closed(None)),
+            Ok(0) => Err(EmptyRead::Closed(None)),
             Ok(count) => Ok(count),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(End::Dry),
-            Err(error) => Err(End::Closed(Some(error))),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(EmptyRead::Dry),
+            Err(error) => Err(EmptyRead::Closed(Some(error))),
         };
     }
 }
@@ -167,7 +167,7 @@ fn read(transport: &mut impl Transport, buffer: &mut [u8]) -> Result<usize, End>
 struct ParserInput<'a, T> {
     received: &'a mut Vec<u8>,
     transport: &'a mut T,
-    end: Option<End>,
+    end: Option<EmptyRead>,
 }
 
 impl<T: Transport> Read for ParserInput<'_, T> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::route_observer::RouteObserver;
+use super::route_listener::RouteListener;
 use crate::base::error::{Error, Status};
 use crate::redis::resp::{Reason, Refusal};
 use crate::redis::transport::Location;
@@ -11,7 +11,7 @@ use crate::redis::transport::Location;
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) host: Option<String>,
-    pub(super) router: Option<Arc<dyn RouteObserver>>,
+    pub(super) router: Option<Arc<dyn RouteListener>>,
 }
 
 impl Node {

@@ -18,13 +18,13 @@ const OLDEST_EVERY: u64 = 4;
 /// The place in the send queue of a *lane*: a group of commands that must keep their order, such as those of one lock. Lanes are
 /// sorted by the highest priority among their commands, and then by arrival. So no lane overtakes an earlier one with the same or
 /// a higher priority.
-type Place = (Priority, u64);
+type LanePosition = (Priority, u64);
 
 /// The commands that are not sent yet, because too many bytes (`WINDOW`) of earlier ones still have no reply.
 #[derive(Default)]
 pub(super) struct SendQueue {
-    lanes: HashMap<Lane, (Place, Vec<Unsent>)>,
-    order: BTreeMap<Place, Lane>,
+    lanes: HashMap<Lane, (LanePosition, Vec<Unsent>)>,
+    order: BTreeMap<LanePosition, Lane>,
     arrivals: u64,
     turns: u64,
     /// How many bytes of commands were sent and have no reply yet. Further commands wait while this is at its limit.

@@ -12,7 +12,7 @@ use super::hidden_sentinels::HiddenSentinels;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
 use super::redirect::Node;
-use super::route_observer::RouteObserver;
+use super::route_listener::RouteListener;
 use super::version::RespVersion;
 use crate::base::error::{Error, Result, Status};
 use crate::redis::transport::{Location, StreamOptions};
@@ -30,7 +30,7 @@ pub(crate) struct Access {
     pub(crate) memory_policy: Arc<MemoryPolicy>,
     pub(crate) node_timeout: Arc<NodeTimeout>,
     /// Where connections report logins and moved slots. `None` for a connection to a sentinel.
-    pub(crate) router: Option<Arc<dyn RouteObserver>>,
+    pub(crate) router: Option<Arc<dyn RouteListener>>,
     /// Whether a server has had no replication id, so that claims also ask for its run id.
     pub(crate) needs_run_id: Arc<AtomicBool>,
     /// Whether the URL has `fixed_server=yes`: only one process answers at its address, and never as a replica.

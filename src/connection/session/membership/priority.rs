@@ -1,6 +1,6 @@
 //! How soon the commands of a membership have to reach the server.
 
-use crate::protocol::{Hold, Output};
+use crate::protocol::{HoldMachine, Output};
 use crate::redis::server::Priority;
 
 /// What has led to the outputs of a contender.
@@ -32,7 +32,7 @@ pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
 }
 
 /// The priority of the commands that a hold sends by itself.
-pub(super) fn of_hold(hold: &Hold) -> Priority {
+pub(super) fn of_hold(hold: &HoldMachine) -> Priority {
     if hold.is_held() || hold.is_returning() {
         Priority::Vital
     } else if hold.is_blocked() {

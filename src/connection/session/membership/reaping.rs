@@ -7,15 +7,15 @@ use super::Membership;
 use super::priority::Trigger;
 use super::scan_state::{ListById, Presence, Reaping, Search};
 use crate::base::backoff::Backoff;
-use crate::connection::session::context::Context;
+use crate::connection::session::context::SessionContext;
 use crate::connection::session::events::RequestEvent;
 use crate::connection::session::list_cache::{
     CachedClientList, ClientListCache, Demand, SharedListCache,
 };
 use crate::protocol::client_list::{ClientList, Listed};
 use crate::protocol::{
-    Asker, Event, Input, KnownBy, MemberId, Mutant, Names, Phase, Ping, Record, Standing, State,
-    Suspect, wire,
+    Asker, ChannelEvent, Input, KnownBy, MemberId, Mutant, Names, Phase, Ping, Record, Standing,
+    State, Suspect, wire,
 };
 use crate::redis::resp::{Commands, rule};
 use crate::redis::server::Priority;
@@ -65,7 +65,7 @@ impl Membership {
         &self,
         channel: &[u8],
         payload: &[u8],
-        cx: &mut Context<T>,
+        cx: &mut SessionContext<T>,
     ) -> bool {
         let is_noted =
             payload == wire::NOTED && channel == self.presence_channel().to_string().as_bytes();
@@ -126,7 +126,7 @@ impl Membership {
             Input::Pong { record: Record { id: MemberId::Hex(id), standing, .. }, .. } => {
                 (*id, !matches!(standing, Standing::Queue { state: State::Leaving, .. }))
             }
-            Input::Event(Event::Left(id)) => (*id, false),
+            Input::Event(ChannelEvent::Left(id)) => (*id, false),
             _ => return,
         };
         match wire::read_client(payload) {
@@ -186,7 +186,7 @@ impl Membership {
     pub(super) fn listed<T: Transport>(
         &mut self,
         reply: Result<String, String>,
-        cx: &mut Context<T>,
+        cx: &mut SessionContext<T>,
     ) -> Option<Input> {
         let ListById { number, clients } = self.reaping().lists.pop_front()?;
         let Ok(text) = reply.inspect_err(|words| self.report_refusal(rule::LIST, words)) else {
@@ -320,7 +320,7 @@ impl Membership {
     /// Looks whether the demanded full list has come, if it is time for that.
     pub(in crate::connection::session) fn look_for_cached_list<T: Transport>(
         &mut self,
-        cx: &mut Context<T>,
+        cx: &mut SessionContext<T>,
     ) {
         if self.next_look().is_none_or(|at| cx.now < at) {
             return;

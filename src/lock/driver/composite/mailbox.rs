@@ -6,7 +6,7 @@ use std::task::Waker;
 
 use super::recipe::{ConnectionId, Parts};
 use crate::base::mutex::lock;
-use crate::connection::session::{Backlog, Inquirer, Inquiry, Question, Response};
+use crate::connection::session::{Inquirer, Inquiry, Question, Response, SendBacklog};
 use crate::protocol::Names;
 
 /// Sends a recipe's questions on one connection, and collects the responses. Dropping the mailbox lets the connection skip the
@@ -19,7 +19,7 @@ pub(crate) struct Mailbox {
 struct Inbox {
     responses: Mutex<VecDeque<Response>>,
     /// Set if the connection could not send the latest question at once, because of earlier ones.
-    backlog: Mutex<Option<Backlog>>,
+    backlog: Mutex<Option<SendBacklog>>,
     waker: Waker,
 }
 
@@ -52,7 +52,7 @@ impl Mailbox {
     /// Whether this mailbox's latest question had to wait behind other commands on its connection, and the server has answered
     /// other questions since this function was last called. A missing answer then means that the server is busy, not silent.
     pub(crate) fn moves_up(&self) -> bool {
-        lock(&self.inbox.backlog).as_mut().is_some_and(Backlog::moves)
+        lock(&self.inbox.backlog).as_mut().is_some_and(SendBacklog::moves)
     }
 
     pub(crate) fn take(&self) -> Option<Response> {
@@ -66,7 +66,7 @@ impl Inquirer for Inbox {
         self.waker.wake_by_ref();
     }
 
-    fn wait_for(&self, backlog: Backlog) {
+    fn wait_for(&self, backlog: SendBacklog) {
         *lock(&self.backlog) = Some(backlog);
     }
 }

@@ -11,7 +11,7 @@ use super::recipe::{Blueprint, ConnectionId, Parts};
 use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
 use crate::base::options::Wait;
-use crate::connection::session::{Inquiry, RequestObserver};
+use crate::connection::session::{Inquiry, RequestListener};
 use crate::connection::{Connection, Pool};
 use crate::lock::driver::actions::{Caller, Progress, drive};
 use crate::lock::driver::alarm::Alarm;

@@ -210,7 +210,7 @@ fn a_second_echo_causes_a_new_ping() {
 fn a_hand_over_needs_only_the_left_event() {
     let mut bench = Bench::asking(Mode::Exclusive, 1);
     assert_eq!(bench.pong(0, LOW, held(Mode::Exclusive)), [Output::Queued { ahead: 0 }]);
-    assert_eq!(bench.on(Input::Event(Event::Left(LOW))), [Output::Granted]);
+    assert_eq!(bench.on(Input::Event(ChannelEvent::Left(LOW))), [Output::Granted]);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn readers_hold_together_and_wait_for_earlier_writers() {
     let mut bench = Bench::asking(Mode::Shared, 1);
     let writer = waiting(Mode::Exclusive);
     assert_eq!(bench.pong(0, LOW, writer), [Output::Queued { ahead: 1 }]);
-    assert_eq!(bench.on(Input::Event(Event::Left(LOW))), [Output::Granted]);
+    assert_eq!(bench.on(Input::Event(ChannelEvent::Left(LOW))), [Output::Granted]);
 }
 
 /// A reader's ping counts only the writers. Another reader's answer must not hide a writer's missing answer.
@@ -332,9 +332,9 @@ fn a_probe_from_before_a_foreign_ping_does_not_promote() {
     bench.pong(0, LOW, held(Mode::Exclusive));
     let outputs = bench.on(Input::Ping(foreign_ping()));
     let held = Some(Mode::Exclusive);
-    let answer = Answer { state: State::Waiting, holds: held, elected: None };
+    let answer = PongState { state: State::Waiting, holds: held, elected: None };
     assert_eq!(outputs, [Output::Pong { to: ReplyTo::Name("elsewhere".into()), answer }]);
-    let outputs = bench.on(Input::Event(Event::Left(LOW)));
+    let outputs = bench.on(Input::Event(ChannelEvent::Left(LOW)));
     assert_eq!(outputs, [asks(1, false, true)]);
 }
 
@@ -343,7 +343,7 @@ fn a_leaving_member_answers_until_it_is_unsubscribed() {
     let mut bench = Bench::new(Mode::Exclusive);
     bench.on(joined(1, 0));
     assert_eq!(bench.on(Input::Stop(Stop::Release)), [Output::Leave]);
-    let answer = Answer { state: State::Leaving, holds: Some(Mode::Exclusive), elected: None };
+    let answer = PongState { state: State::Leaving, holds: Some(Mode::Exclusive), elected: None };
     let to = ReplyTo::Name("elsewhere".into());
     assert_eq!(bench.on(Input::Ping(foreign_ping())), [Output::Pong { to, answer }]);
     assert_eq!(bench.on(Input::Unsubscribed), [Output::Gone]);
@@ -490,7 +490,7 @@ fn a_holder_offers_a_turn_to_foreign_members_once() {
     assert!(offers(&bench.on(Input::Ping(ping.clone()))));
     assert!(!offers(&bench.on(Input::Ping(ping))));
     let until = Duration::from_millis(562);
-    let outputs = bench.on(Input::Event(Event::Turn));
+    let outputs = bench.on(Input::Event(ChannelEvent::Turn));
     assert!(matches!(outputs[..], [Output::BackOff { until: at }] if at >= until));
 }
 
@@ -498,7 +498,7 @@ fn a_holder_offers_a_turn_to_foreign_members_once() {
 fn a_waiter_backs_off_for_the_turn_of_foreign_members() {
     let mut bench = Bench::asking(Mode::Exclusive, 1);
     bench.pong(0, LOW, held(Mode::Exclusive));
-    let outputs = bench.on(Input::Event(Event::Turn));
+    let outputs = bench.on(Input::Event(ChannelEvent::Turn));
     assert!(matches!(outputs[..], [Output::Leave, Output::BackOff { .. }]), "{outputs:?}");
     assert!(bench.contender.gives_turn());
     bench.on(Input::Unsubscribed);
