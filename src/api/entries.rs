@@ -42,7 +42,9 @@ impl Lock {
     /// Declares that the work of a lost hold has stopped, so others need not wait for the rest of its grace.
     #[doc(hidden)]
     pub fn end_grace(&self) {
-        self.core.parts().iter().for_each(|part| part.end_grace());
+        for part in &self.core.parts() {
+            part.end_grace();
+        }
     }
 }
 

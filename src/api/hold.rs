@@ -85,22 +85,28 @@ impl<'a> Hold<'a> {
 
     /// Like [`Lock::certain_for`], for this hold.
     pub fn certain_for(&self) -> Option<Duration> {
-        self.lock.certain_for().filter(|_| self.is_latest())
+        self.if_latest(self.lock.certain_for())?
     }
 
     /// Like [`Lock::fencing_token`], for this hold. `None` after a loss.
     pub fn fencing_token(&self) -> Option<u64> {
-        self.lock.fencing_token().filter(|_| self.is_latest())
+        self.if_latest(self.lock.fencing_token())?
     }
 
     /// Like [`Lock::slot`], for this hold. `None` after a loss.
     pub fn slot(&self) -> Option<u32> {
-        self.lock.slot().filter(|_| self.is_latest())
+        self.if_latest(self.lock.slot())?
     }
 
     /// Like [`Lock::slots`], for this hold. Empty after a loss.
     pub fn slots(&self) -> Vec<u32> {
-        Some(self.lock.slots()).filter(|_| self.is_latest()).unwrap_or_default()
+        self.if_latest(self.lock.slots()).unwrap_or_default()
+    }
+
+    /// Returns a value of the lock object, unless a later hold has begun. The value has to be read before this check: otherwise a
+    /// hold that begins in between could pass its value off as this one's.
+    fn if_latest<T>(&self, value: T) -> Option<T> {
+        self.is_latest().then_some(value)
     }
 
     /// Like [`Lock::check`], for this hold. Returns `Lost` also if the object was acquired again.

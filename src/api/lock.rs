@@ -329,7 +329,8 @@ impl Lock {
     /// from the sending of the latest command that the server has answered on the lock's connection. Does not
     /// block, and makes no system call.
     pub fn verified_age(&self) -> Option<Duration> {
-        Some(self.core.certainty()?.age).filter(|_| self.handle().generation.is_ours())
+        let age = self.core.certainty()?.age;
+        self.handle().generation.is_ours().then_some(age)
     }
 
     /// Returns how long the hold is still certain if the server falls silent now; `None` if the lock is not held.
@@ -337,7 +338,8 @@ impl Lock {
     ///
     /// A connection that is reset, or a server that restarts, ends the hold earlier.
     pub fn certain_for(&self) -> Option<Duration> {
-        self.core.certainty()?.left.filter(|_| self.handle().generation.is_ours())
+        let left = self.core.certainty()?.left?;
+        self.handle().generation.is_ours().then_some(left)
     }
 
     /// Whether a writer waits for this lock, which this object holds as a reader. Also `true` if the server has to be asked and

@@ -27,9 +27,10 @@ impl<'kvs> VisitSource<'kvs> for LogLine {
         let text = value.to_string();
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'=' | b'\\');
         // A lock's name may contain a newline, but the record must stay one line.
-        let _ = match !text.is_empty() && text.bytes().all(is_plain) {
-            true => write!(self.0, " {key}={text}"),
-            false => write!(self.0, " {key}={text:?}"),
+        let _ = if !text.is_empty() && text.bytes().all(is_plain) {
+            write!(self.0, " {key}={text}")
+        } else {
+            write!(self.0, " {key}={text:?}")
         };
         Ok(())
     }

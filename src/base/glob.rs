@@ -7,13 +7,17 @@ pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     let mut star = None;
     loop {
         if let [b'*', rest @ ..] = pattern {
-            (pattern, star) = (rest, Some((rest, text)));
+            pattern = rest;
+            star = Some((rest, text));
         } else if let Some(rest) = text.first().and_then(|byte| take(pattern, *byte)) {
-            (pattern, text) = (rest, &text[1..]);
+            pattern = rest;
+            text = &text[1..];
         } else if pattern.is_empty() && text.is_empty() {
             return true;
         } else if let Some((rest, [_, behind @ ..])) = star {
-            (pattern, text, star) = (rest, behind, Some((rest, behind)));
+            pattern = rest;
+            text = behind;
+            star = Some((rest, behind));
         } else {
             return false;
         }

@@ -83,7 +83,8 @@ pub(crate) const fn compact<const ROOM: usize>(source: &str) -> ([u8; ROOM], usi
             text[length] = *byte;
             length += 1;
         }
-        (rest, after_gap) = (behind, is_gap);
+        rest = behind;
+        after_gap = is_gap;
     }
     (text, length)
 }

@@ -353,7 +353,9 @@ mod tests {
 
     fn waits(all: impl IntoIterator<Item = Duration>) -> Waits {
         let mut waits = Waits::default();
-        all.into_iter().for_each(|wait| waits.record(wait));
+        for wait in all {
+            waits.record(wait);
+        }
         waits
     }
 
@@ -416,7 +418,9 @@ mod tests {
     #[test]
     fn acquires_that_have_not_ended_count_as_waiting() {
         let counters = Counters::default();
-        (0..7).for_each(|_| counters.begins());
+        for _ in 0..7 {
+            counters.begins();
+        }
         use Status::*;
         for status in [Ok, Locked, Timeout, Cancelled, Refused] {
             counters.ends(status, None);

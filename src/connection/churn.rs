@@ -21,7 +21,9 @@ impl Churn {
     /// Notes that a full pool has closed a connection.
     pub(super) fn note_closed(&mut self, now: Instant) {
         if !self.is_counting(now) {
-            (self.window_ends, self.closed, self.replaced) = (Some(now + WINDOW), 0, 0);
+            self.window_ends = Some(now + WINDOW);
+            self.closed = 0;
+            self.replaced = 0;
         }
         self.closed += 1;
     }
@@ -51,7 +53,9 @@ mod tests {
         let (mut churn, mut now, mut reports) = (Churn::default(), Instant::now(), 0);
         for _ in 0..10 {
             reports += (0..100).filter(|_| churn.note_opened(now)).count();
-            (0..closed).for_each(|_| churn.note_closed(now));
+            for _ in 0..closed {
+                churn.note_closed(now);
+            }
             now += pause;
         }
         reports

@@ -111,7 +111,9 @@ impl Credentials {
     /// Sets the login of new connections, and sends it on the open ones.
     pub(crate) fn set(&self, login: Login) {
         self.target.login().set(login);
-        self.connections().iter().for_each(|connection| connection.log_in_again());
+        for connection in &self.connections() {
+            connection.log_in_again();
+        }
     }
 
     /// Returns the retry state for a new call that may have to log in.

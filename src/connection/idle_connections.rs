@@ -97,7 +97,9 @@ impl IdleConnections {
         let at = all.iter().rposition(|idle| is_wanted(idle) && leads_there(idle) == Some(true));
         let taken = at.map(|at| all.remove(at));
         drop(all);
-        astray.into_iter().for_each(Idle::close);
+        for idle in astray {
+            idle.close();
+        }
         taken
     }
 
@@ -144,7 +146,9 @@ impl IdleConnections {
 
     fn close_if(&self, closes: impl Fn(&Idle) -> bool) {
         let closed: Vec<_> = lock(&self.all).extract_if(.., |idle| closes(idle)).collect();
-        closed.into_iter().for_each(Idle::close);
+        for idle in closed {
+            idle.close();
+        }
     }
 
     fn close_outdated_blocking(&self) {

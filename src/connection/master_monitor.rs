@@ -67,7 +67,9 @@ impl MasterMonitor {
         {
             let locks: Vec<_> = followers.locks.iter().filter_map(Weak::upgrade).collect();
             drop(followers);
-            locks.iter().for_each(|lock| lock.follow_setting());
+            for lock in &locks {
+                lock.follow_setting();
+            }
         }
     }
 
@@ -93,14 +95,18 @@ impl MasterMonitor {
     pub(super) fn end(&self) {
         self.target.leave_sentinels();
         let alarm = lock(&self.alarm).take();
-        alarm.into_iter().for_each(|mut alarm| alarm.end());
+        if let Some(mut alarm) = alarm {
+            alarm.end();
+        }
     }
 
     /// Sets the alarm to the time at which the sentinels have been silent for too long.
     fn set_alarm(&self) {
         let vouched = self.vouched_until().map(|end| end.max(Instant::now() + RECHECK));
         let at = self.read(SentinelRoutes::lapse).into_iter().chain(vouched).min();
-        lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(at));
+        if let Some(alarm) = &mut *lock(&self.alarm) {
+            alarm.set(at);
+        }
     }
 
     /// Ends all open connections for which `is_wrong` returns `true`, and logs `why`.
@@ -137,7 +143,9 @@ impl SentinelListener for MasterMonitor {
 
 impl Task for MasterMonitor {
     fn poll(&self) {
-        lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(None));
+        if let Some(alarm) = &mut *lock(&self.alarm) {
+            alarm.set(None);
+        }
         let why = "no sentinel has confirmed the master for too long: there may be a new one";
         // A sentinel may have confirmed the master since the alarm was set. Then the connections stay, except that those with
         // reservations end if the sentinels' votes have expired.

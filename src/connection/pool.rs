@@ -351,7 +351,9 @@ impl Drop for Pool {
         }
         if self.origin.is_none() {
             self.credentials.end();
-            self.monitor.iter().for_each(|monitor| monitor.end());
+            if let Some(monitor) = &self.monitor {
+                monitor.end();
+            }
             self.connector.idle.close_all();
         }
         if let Some(shared) = &self.shared {

@@ -52,10 +52,9 @@ impl SharedConnections {
         drop(ended);
         // Skip a connection whose mutex a suspended thread holds: this may be the keep-alive thread, which must not wait.
         // `idle_timeout` closes that connection later.
-        outdated
-            .iter()
-            .filter(|(_, other)| !other.is_blocked())
-            .for_each(|(_, other)| other.retire());
+        for (_, other) in outdated.iter().filter(|(_, other)| !other.is_blocked()) {
+            other.retire();
+        }
         Ok(connection)
     }
 
@@ -75,7 +74,9 @@ impl SharedConnections {
     /// Closes all connections as soon as no lock uses them.
     pub(super) fn retire(&self) {
         let connections = std::mem::take(&mut *lock(&self.0));
-        connections.iter().for_each(|(_, connection)| connection.retire());
+        for (_, connection) in &connections {
+            connection.retire();
+        }
     }
 }
 

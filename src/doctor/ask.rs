@@ -357,9 +357,10 @@ fn subscribe(
     };
     for (right, unsubscribe) in [(Right::Subscribe, false), (Right::Unsubscribe, true)] {
         let mut commands = Commands::default();
-        match unsubscribe {
-            true => commands.drop_response(channel.into()),
-            false => commands.open_response(channel.into()),
+        if unsubscribe {
+            commands.drop_response(channel.into());
+        } else {
+            commands.open_response(channel.into());
         }
         connection.send(commands);
         match connection.next() {

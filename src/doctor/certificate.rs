@@ -37,9 +37,10 @@ pub(crate) fn judge_own(validity: Validity) -> Finding {
         let days = HORIZON.as_secs() / DAY.as_secs();
         return Finding::fine(SUBJECT, format!("it is valid for at least {days} days"));
     };
-    let found = match left.is_zero() {
-        true => "it has expired".to_owned(),
-        false => format!("it expires in {}", span(left)),
+    let found = if left.is_zero() {
+        "it has expired".to_owned()
+    } else {
+        format!("it expires in {}", span(left))
     };
     let why = "after that, a server that asks for a certificate refuses this client";
     let fix = "renew it. Running programs read the changed files, and use them for new connections";
@@ -54,9 +55,10 @@ fn ends(whose: &str, left: Duration) -> Finding {
 }
 
 fn by_urgency(left: Duration, subject: &str, found: String, why: &str, fix: &str) -> Finding {
-    match left < URGENT {
-        true => Finding::danger(subject, found, why, fix),
-        false => Finding::warning(subject, found, why, fix),
+    if left < URGENT {
+        Finding::danger(subject, found, why, fix)
+    } else {
+        Finding::warning(subject, found, why, fix)
     }
 }
 

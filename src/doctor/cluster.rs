@@ -99,9 +99,8 @@ fn facts(seen: &ServerInfo, findings: &[Finding]) -> Vec<(String, String)> {
 }
 
 fn slots(layout: &Layout) -> Finding {
-    let range = |(first, last): &(u16, u16)| match first == last {
-        true => first.to_string(),
-        false => format!("{first}-{last}"),
+    let range = |(first, last): &(u16, u16)| {
+        if first == last { first.to_string() } else { format!("{first}-{last}") }
     };
     let unserved: Vec<_> = layout.unserved.iter().map(range).collect();
     if !unserved.is_empty() {
@@ -199,20 +198,18 @@ fn unreachable(role: Role, error: &Error) -> Finding {
     let found = |what: &str| format!("cannot check {what}: {}", error.message());
     match role {
         Role::Master(_) => {
-            let harm = match barred {
-                true => "clients with these settings cannot acquire the locks in its slots",
-                false => {
-                    "the locks in its slots are lost, and clients cannot acquire them until a replica takes over"
-                }
+            let harm = if barred {
+                "clients with these settings cannot acquire the locks in its slots"
+            } else {
+                "the locks in its slots are lost, and clients cannot acquire them until a replica takes over"
             };
             Finding::danger("nodes", found("a master"), harm, fix)
         }
         Role::Replica => {
-            let harm = match barred {
-                true => {
-                    "when it takes over, clients with these settings cannot acquire the locks there"
-                }
-                false => "if its master fails, there may be no replica to take over",
+            let harm = if barred {
+                "when it takes over, clients with these settings cannot acquire the locks there"
+            } else {
+                "if its master fails, there may be no replica to take over"
             };
             Finding::warning("nodes", found("a replica"), harm, fix)
         }

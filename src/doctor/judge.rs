@@ -143,12 +143,11 @@ const TWO_CONNECTIONS: &str =
     "without RESP3 each lock needs two connections, and a hand-over takes longer";
 
 fn protocol(seen: &ServerInfo) -> Finding {
-    match speaks_resp2(seen) {
-        false => Finding::fine("protocol", "RESP3"),
-        true => {
-            let fix = "use Redis 6 or newer, remove protocol=resp2 from the URL, and let a proxy pass on HELLO";
-            Finding::warning("protocol", "RESP2", TWO_CONNECTIONS, fix)
-        }
+    if speaks_resp2(seen) {
+        let fix = "use Redis 6 or newer, remove protocol=resp2 from the URL, and let a proxy pass on HELLO";
+        Finding::warning("protocol", "RESP2", TWO_CONNECTIONS, fix)
+    } else {
+        Finding::fine("protocol", "RESP3")
     }
 }
 

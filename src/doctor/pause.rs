@@ -127,18 +127,23 @@ pub(super) fn of_master(
     let Some(age) = connection.age_of_master(names, quorum)? else { return Ok(None) };
     let [own, of_command] =
         [lengths.own, lengths.of_command].map(|length| length.saturating_sub(age));
-    let says = |wait: Duration| match wait.is_zero() {
-        true => "does not wait".to_owned(),
-        false => format!("waits up to {}", span(wait)),
+    let says = |wait: Duration| {
+        if wait.is_zero() {
+            "does not wait".to_owned()
+        } else {
+            format!("waits up to {}", span(wait))
+        }
     };
-    let found = match own.max(of_command).is_zero() {
-        true => "the server has been the master for long enough: an acquire with reconnect does not wait".to_owned(),
-        false => format!(
+    let found = if own.max(of_command).is_zero() {
+        "the server has been the master for long enough: an acquire with reconnect does not wait"
+            .to_owned()
+    } else {
+        format!(
             "the server counts as a new master at this address, and lets holders return: the next acquire with \
              reconnect {}, and portalock run with its default grace {}",
             says(own),
             says(of_command)
-        ),
+        )
     };
     Ok(Some(Finding::fine("pause", found)))
 }

@@ -191,9 +191,10 @@ impl Right {
                 "remove the rename-command for it from the server's settings".to_owned(),
             ),
         };
-        Some(match self.is_essential() {
-            true => Finding::danger(rule, found, self.purpose(), &fix),
-            false => Finding::warning(rule, found, self.purpose(), &fix),
+        Some(if self.is_essential() {
+            Finding::danger(rule, found, self.purpose(), &fix)
+        } else {
+            Finding::warning(rule, found, self.purpose(), &fix)
         })
     }
 }
@@ -203,9 +204,10 @@ impl Right {
 pub(super) fn judge(rights: &[(Right, Permission)], named: bool, sharded: bool) -> Vec<Finding> {
     let finding = |(right, standing): &(Right, Permission)| right.finding(standing, named, sharded);
     let missing: Vec<_> = rights.iter().filter_map(finding).collect();
-    match missing.is_empty() {
-        true => vec![Finding::fine("rights", "this user has all permissions that locks need")],
-        false => missing,
+    if missing.is_empty() {
+        vec![Finding::fine("rights", "this user has all permissions that locks need")]
+    } else {
+        missing
     }
 }
 

@@ -53,10 +53,7 @@ pub(super) fn put<T>(what: &str, place: *mut T, value: T) -> Result<()> {
 
 /// Fails if an output argument is `NULL`. Called first, so that a refused call has no effect.
 pub(super) fn check_place<T>(what: &str, place: *mut T) -> Result<()> {
-    match place.is_null() {
-        true => Err(invalid(format!("{what} is NULL"))),
-        false => Ok(()),
-    }
+    if place.is_null() { Err(invalid(format!("{what} is NULL"))) } else { Ok(()) }
 }
 
 /// Writes an output argument, unless it is `NULL`.

@@ -123,14 +123,22 @@ pub extern "C" fn pl_election_is_leader(election: *const pl_election) -> bool {
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_election_resign(election: *mut pl_election) {
     let _order = sanitizer::exchange();
-    complete(|| get(election.cast_const()).iter().for_each(|election| election.resign()));
+    complete(|| {
+        if let Ok(election) = get(election.cast_const()) {
+            election.resign();
+        }
+    });
 }
 
 /// Resigns, and frees an election. Ignores `NULL` and an election that was freed before.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_election_free(election: *mut pl_election) {
     let _order = sanitizer::exchange();
-    complete(|| take(election).iter().for_each(|election| election.resign()));
+    complete(|| {
+        if let Some(election) = take(election) {
+            election.resign();
+        }
+    });
 }
 
 /// Follows who leads an election. It has a connection and a thread. Thread-safe.
@@ -196,11 +204,19 @@ pub extern "C" fn pl_leader_watch_next(
 /// not block.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_leader_watch_cancel(watch: *mut pl_leader_watch) {
-    complete(|| get(watch.cast_const()).iter().for_each(|watch| watch.close()));
+    complete(|| {
+        if let Ok(watch) = get(watch.cast_const()) {
+            watch.close();
+        }
+    });
 }
 
 /// Ends and frees a watch. Ignores `NULL` and a watch that was freed before. Does not block.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_leader_watch_free(watch: *mut pl_leader_watch) {
-    complete(|| take(watch).iter().for_each(|watch| watch.close()));
+    complete(|| {
+        if let Some(watch) = take(watch) {
+            watch.close();
+        }
+    });
 }

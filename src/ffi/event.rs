@@ -141,7 +141,8 @@ impl EventHandle {
     }
 
     fn set_result(&mut self, kind: pl_event_type, hold: pl_hold, outcome: Result<()>) {
-        (self.kind, self.hold) = (kind, hold);
+        self.kind = kind;
+        self.hold = hold;
         if let Err(error) = outcome {
             self.status = error.status() as pl_status;
             self.message = c_string(error.message());

@@ -243,9 +243,10 @@ pub extern "C" fn pl_log_next_event(
 
 fn install() -> Result<()> {
     let _ = log::set_logger(&BRIDGE);
-    match std::ptr::addr_eq(log::logger(), &raw const BRIDGE) {
-        true => Ok(()),
-        false => Err(Error::new(Status::Unsupported, "the program already has a Rust logger")),
+    if std::ptr::addr_eq(log::logger(), &raw const BRIDGE) {
+        Ok(())
+    } else {
+        Err(Error::new(Status::Unsupported, "the program already has a Rust logger"))
     }
 }
 

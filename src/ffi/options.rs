@@ -28,17 +28,11 @@ opaque!(pl_client_options, RwLock<ClientOptions>, 2);
 opaque!(pl_lock_options, RwLock<LockOptions>, 3);
 
 pub(super) fn client_options(options: *const pl_client_options) -> Result<ClientOptions> {
-    match options.is_null() {
-        true => Ok(ClientOptions::new()),
-        false => look(options, Clone::clone),
-    }
+    if options.is_null() { Ok(ClientOptions::new()) } else { look(options, Clone::clone) }
 }
 
 pub(super) fn lock_options(options: *const pl_lock_options) -> Result<LockOptions> {
-    match options.is_null() {
-        true => Ok(LockOptions::new()),
-        false => look(options, Clone::clone),
-    }
+    if options.is_null() { Ok(LockOptions::new()) } else { look(options, Clone::clone) }
 }
 
 pub(super) fn mode_of(mode: pl_mode) -> Result<Mode> {

@@ -26,7 +26,8 @@ impl Statement {
         if let Standing::Queue { state: state @ State::Held, .. } = &mut pong.record.standing
             && wire::is_still_waiting(&payload)
         {
-            (*state, pong.holds) = (State::Waiting, None);
+            *state = State::Waiting;
+            pong.holds = None;
         }
         Self { payload, pong }
     }

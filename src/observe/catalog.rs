@@ -105,7 +105,9 @@ fn reserved_channels(observer: &mut Observer) -> Result<Catalog> {
     for _ in 0..SCANS {
         let scan = |keys, kind| ["SCAN", &cursor, "MATCH", keys, "COUNT", "10000", "TYPE", kind];
         let scans = [scan("*lock-hold*", "hash"), scan("*lock-hold-pause", "string")];
-        scans.iter().for_each(|scan| observer.ask(scan));
+        for scan in &scans {
+            observer.ask(scan);
+        }
         let (holds, records) = (observer.reply()?, observer.reply()?);
         let Some((next, holds)) = page(observer, &scans[0], holds)? else { break };
         let (_, records) = page(observer, &scans[1], records)?.unwrap_or_default();
@@ -132,7 +134,9 @@ fn page(
     let [untyped @ .., _, kind] = scan;
     observer.ask(untyped);
     let Some((next, found)) = read_page(observer.reply()?)? else { return Ok(None) };
-    found.iter().for_each(|key| observer.ask(&["TYPE", key]));
+    for key in &found {
+        observer.ask(&["TYPE", key]);
+    }
     let mut keys = Vec::new();
     for key in found {
         if observer.reply()?.text().is_some_and(|its| its == *kind) {

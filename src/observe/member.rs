@@ -40,7 +40,10 @@ impl Holder {
     /// Returns how long the member may be silent before a waiter ends its connection: its session timeout plus its
     /// grace. `None` if it announces no time.
     pub fn reap_after(&self) -> Option<Duration> {
-        let id = HolderId::parse(&self.id).filter(|_| !self.foreign)?;
+        if self.foreign {
+            return None;
+        }
+        let id = HolderId::parse(&self.id)?;
         announced_in(id.0)
     }
 

@@ -256,7 +256,8 @@ impl Pings {
 
 impl OpenPing {
     fn count(&mut self, members: u64) {
-        (self.answers.channel.asked, self.is_counted) = (members, true);
+        self.answers.channel.asked = members;
+        self.is_counted = true;
     }
 
     fn count_watched(&self, commands: &mut Commands) {

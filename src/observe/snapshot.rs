@@ -39,7 +39,8 @@ impl Snapshot {
                 for Member { holder, .. } in
                     of_plain.iter_mut().filter(|one| one.holds() && !one.away)
                 {
-                    (holder.state, holder.mode) = (State::Waiting, None);
+                    holder.state = State::Waiting;
+                    holder.mode = None;
                 }
             }
             Shape::Lock | Shape::Semaphore(_) => {}

@@ -201,9 +201,10 @@ impl Names {
     /// this key.
     pub fn lasting_key(&self) -> String {
         let stem = self.stem();
-        match self.has_expiring_counter {
-            true => format!("{stem}{{0}}{}fence", &stem[stem.len() - 1..]),
-            false => self.fence_key().to_string(),
+        if self.has_expiring_counter {
+            format!("{stem}{{0}}{}fence", &stem[stem.len() - 1..])
+        } else {
+            self.fence_key().to_string()
         }
     }
 
@@ -363,7 +364,10 @@ impl Names {
     pub fn legacy_client_name(&self) -> Option<&str> {
         // `slot` is set only in a cluster. No member of portalocker 3.2.0 or older can be there: those versions do not support
         // clusters.
-        self.client_prefix().strip_suffix('-').filter(|_| self.slot.is_none())
+        if self.slot.is_some() {
+            return None;
+        }
+        self.client_prefix().strip_suffix('-')
     }
 
     /// Returns the id of the member whose connection has exactly this name. Members of other locks have other names.
@@ -688,7 +692,9 @@ mod tests {
     #[test]
     fn every_slot_has_a_number() {
         let mut seen = vec![false; 16_384];
-        (0..200_000).for_each(|n: u32| seen[usize::from(slot_of(&n.to_string()))] = true);
+        for n in 0..200_000 {
+            seen[usize::from(slot_of(&n.to_string()))] = true;
+        }
         assert!(seen.iter().all(|seen| *seen));
     }
 }

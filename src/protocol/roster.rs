@@ -333,9 +333,13 @@ mod tests {
         assert!(written.is_sorted(), "{written:?}");
         let mut roster = Roster::new();
         let exclusive = Standing::Foreign(ForeignStanding::Exclusive);
-        ids.iter().rev().for_each(|id| roster.note(id.clone(), exclusive));
+        for id in ids.iter().rev() {
+            roster.note(id.clone(), exclusive);
+        }
         assert_eq!(roster.len(), ids.len());
-        ids.iter().for_each(|id| roster.remove(id));
+        for id in ids.iter() {
+            roster.remove(id);
+        }
         assert_eq!(roster.len(), 0, "the roster must find and remove every id");
     }
 }

@@ -91,7 +91,8 @@ impl HoldTimeouts {
     fn write(self, id: u128, mut exponent: u32, most: u128) -> u128 {
         let mut digits = self.reap_after().as_nanos().div_ceil(1_000_000 * 10_u128.pow(exponent));
         while digits > most && u128::from(exponent) < EXPONENT {
-            (digits, exponent) = (digits.div_ceil(10), exponent + 1);
+            digits = digits.div_ceil(10);
+            exponent += 1;
         }
         let field = MARK << 16 | u128::from(exponent) << 13 | digits.min(DIGITS);
         id & !(FIELD << FIELD_AT) | field << FIELD_AT
@@ -120,7 +121,8 @@ pub fn announced_in(id: u128) -> Option<Duration> {
 /// Like [`announced_in`], but `None` if the id says that its member has no reservation. Ids of earlier versions never say so.
 pub fn reserved_in(id: u128) -> Option<Duration> {
     let field = id >> FIELD_AT & FIELD;
-    announced_by(field).filter(|_| field >> 13 & EXPONENT == 0 || field & DIGITS > FEW_DIGITS)
+    let reserves = field >> 13 & EXPONENT == 0 || field & DIGITS > FEW_DIGITS;
+    if reserves { announced_by(field) } else { None }
 }
 
 /// Decodes a member's announced time from `field`, the hex digits 17 to 21 of its id. `None` if those digits announce nothing.

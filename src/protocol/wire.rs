@@ -356,7 +356,8 @@ pub fn read_event(payload: &[u8]) -> Option<ChannelEvent> {
 pub fn write_come(come: Come) -> Vec<u8> {
     let mut fields = json!({"line": "come", "after": come.after.to_string()});
     if let Some(Passed { head, until }) = come.passed {
-        (fields["head"], fields["until"]) = (head.0.into(), until.0.into());
+        fields["head"] = head.0.into();
+        fields["until"] = until.0.into();
     }
     fields.to_string().into_bytes()
 }

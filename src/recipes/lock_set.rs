@@ -128,7 +128,8 @@ struct Batch {
 
 impl Recipe for InOrder {
     fn restart(&mut self, _: &mut dyn Parts) {
-        (self.step, self.insists_until) = (Step::Start, None);
+        self.step = Step::Start;
+        self.insists_until = None;
     }
 
     fn advance(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>> {
@@ -136,7 +137,9 @@ impl Recipe for InOrder {
             let now = parts.now();
             self.step = match &mut self.step {
                 Step::Start => {
-                    (0..self.count).for_each(|part| _ = parts.take_met(part));
+                    for part in 0..self.count {
+                        parts.take_met(part);
+                    }
                     // A set that does not wait takes its first lock alone. Otherwise two equal sets could take half each, and
                     // both fail.
                     let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
@@ -223,11 +226,16 @@ impl Batch {
             let (outcome, part) = (limit.acquire(parts, at), parts.wait_status(at));
             let is_next = at == self.next;
             match outcome {
-                Ok(true) if is_next => (self.next, self.since) = (at + 1, parts.now()),
+                Ok(true) if is_next => {
+                    self.next = at + 1;
+                    self.since = parts.now();
+                }
                 Ok(true) => {}
                 Ok(false) if part.is_stalled() && at > 0 => {
                     parts.give_up_from(at + 1);
-                    (0..at).rev().for_each(|other| parts.give_up(other));
+                    for other in (0..at).rev() {
+                        parts.give_up(other);
+                    }
                     return Ok(Some(at));
                 }
                 Ok(false) if part.is_queued || part.is_stalled() => self.cut(parts, at + 1),
@@ -263,7 +271,10 @@ impl Batch {
 
     /// Gives up the locks from `end` on.
     fn cut(&mut self, parts: &mut dyn Parts, end: usize) {
-        (end..self.range.end).rev().for_each(|part| parts.give_up(part));
-        (self.range.end, self.next_size) = (end, AFTER_WAIT);
+        for part in (end..self.range.end).rev() {
+            parts.give_up(part);
+        }
+        self.range.end = end;
+        self.next_size = AFTER_WAIT;
     }
 }

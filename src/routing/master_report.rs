@@ -55,7 +55,7 @@ pub(super) fn ask(
     let is_described = field_of(&about, "ip") == Some(&host)
         && number("port") == Some(port.into())
         && field_of(&about, "role-reported") == Some("master");
-    let named_for = number("role-reported-time").filter(|_| is_described).unwrap_or(0);
+    let named_for = if is_described { number("role-reported-time").unwrap_or(0) } else { 0 };
     let run_id = field_of(&about, "runid").filter(|id| is_described && !id.is_empty());
     Ok(Some(MasterReport {
         named_for: (Instant::now(), Duration::from_millis(named_for)),

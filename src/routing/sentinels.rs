@@ -106,9 +106,10 @@ impl Sentinels {
             }
             match BlockingConnection::connect_and_run(server, PATIENCE, ask) {
                 Ok(Some((MasterReport { backed, sentinels, .. }, validity))) => {
-                    let state = match backed {
-                        true => SentinelState::Backed { sentinels },
-                        false => SentinelState::CutOff { sentinels },
+                    let state = if backed {
+                        SentinelState::Backed { sentinels }
+                    } else {
+                        SentinelState::CutOff { sentinels }
                     };
                     (state, validity)
                 }

@@ -251,7 +251,7 @@ impl Target {
 
     /// The URL's `max_pause`, if it applies to this lock. Locks without `reconnect` have no pause.
     pub(super) fn max_pause_of(&self, options: &LockOptions) -> Option<MaxPause> {
-        self.max_pause().filter(|_| options.reconnect)
+        if options.reconnect { self.max_pause() } else { None }
     }
 
     /// The default grace of the `portalock` command: `usual`, or less if that does not fit into the URL's `max_pause`.

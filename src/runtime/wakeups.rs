@@ -17,9 +17,13 @@ pub(crate) fn wake(sleepers: Sleepers) {
     let mut due = Some(sleepers);
     // `try_with` fails in a thread that is ending. The sleepers are then woken at once.
     let _ = PUT_OFF.try_with(|list| {
-        list.borrow_mut().iter_mut().for_each(|list| list.extend(due.take()));
+        if let Some(list) = &mut *list.borrow_mut() {
+            list.extend(due.take());
+        }
     });
-    due.into_iter().for_each(wake_now);
+    if let Some(wakeup) = due {
+        wake_now(wakeup);
+    }
 }
 
 fn wake_now(sleepers: Sleepers) {
@@ -41,7 +45,9 @@ impl Wakeups {
 impl Drop for Wakeups {
     fn drop(&mut self) {
         if let Ok(Some(list)) = PUT_OFF.try_with(RefCell::take) {
-            list.into_iter().for_each(wake_now);
+            for wakeup in list {
+                wake_now(wakeup);
+            }
         }
     }
 }

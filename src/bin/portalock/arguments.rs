@@ -499,12 +499,13 @@ fn session_seconds(text: &str) -> Result<Duration, String> {
 /// Parses a time from `least` seconds to a year: a number of seconds, or a time with units.
 fn time_from(text: &str, least: f64, in_words: &str) -> Result<Duration, String> {
     // humantime reads `5M` as five months, where a user probably means minutes. So `M` is refused.
-    let with_units = || humantime::parse_duration(text).ok().filter(|_| !text.contains('M'));
-    let number = text.parse().ok().or_else(|| Some(with_units()?.as_secs_f64()));
+    let with_units = if text.contains('M') { None } else { humantime::parse_duration(text).ok() };
+    let number = text.parse().ok().or(with_units.map(|span| span.as_secs_f64()));
     let number = number.ok_or("not a number of seconds, nor a time such as 500ms, 5s, 5m or 1h")?;
-    match (least..=MAX_SECONDS).contains(&number) {
-        true => Ok(Duration::from_secs_f64(number)),
-        false => Err(format!("the time must be from {in_words} to a year")),
+    if (least..=MAX_SECONDS).contains(&number) {
+        Ok(Duration::from_secs_f64(number))
+    } else {
+        Err(format!("the time must be from {in_words} to a year"))
     }
 }
 

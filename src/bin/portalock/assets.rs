@@ -106,8 +106,10 @@ fn synopsis(command: &Command) -> String {
 }
 
 fn values(argument: &Arg) -> Vec<String> {
-    let takes = argument.get_num_args().is_some_and(|number| number.takes_values());
-    let names = argument.get_value_names().filter(|_| takes).unwrap_or_default();
+    if !argument.get_num_args().is_some_and(|number| number.takes_values()) {
+        return Vec::new();
+    }
+    let names = argument.get_value_names().unwrap_or_default();
     names.iter().map(|name| name.to_string()).collect()
 }
 

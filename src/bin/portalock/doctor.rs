@@ -34,10 +34,7 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
         more.retain(|finding| !findings.contains(finding));
         findings.extend(more);
     }
-    let usage = match arguments.stats {
-        true => Some(use_a_lock(client, arguments)),
-        false => None,
-    };
+    let usage = if arguments.stats { Some(use_a_lock(client, arguments)) } else { None };
     if usage.as_ref().is_some_and(|usage| usage.outcome.is_ok()) {
         limit.note_answer(Instant::now());
     }
@@ -48,9 +45,10 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
     // A trial that could not be finished must not change the exit status.
     findings.extend(trial.take_if(|trial| trial.severity >= Severity::Warning));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
-    let text = match arguments.json {
-        true => format!("{}\n", as_json(&findings, verdict, usage.as_ref())),
-        false => scope_line(client) + &as_text(&findings, trial.as_ref(), usage.as_ref()),
+    let text = if arguments.json {
+        format!("{}\n", as_json(&findings, verdict, usage.as_ref()))
+    } else {
+        scope_line(client) + &as_text(&findings, trial.as_ref(), usage.as_ref())
     };
     print(&text)?;
     match usage {

@@ -25,6 +25,8 @@ pub fn evict(client: &Client, arguments: &Evict) -> Outcome {
         .ended_pause
         .map(|ended| format!("ended a stored pause with {} left\n", pause::rounded(ended.left)));
     print(&told.chain(reaped).chain(ended).collect::<String>())?;
-    stays.iter().for_each(|stays| say(&format!("{name}: {stays}")));
+    for stays in &stays {
+        say(&format!("{name}: {stays}"));
+    }
     Ok(exit::OK)
 }

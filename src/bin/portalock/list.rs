@@ -23,12 +23,10 @@ pub fn list(client: &Client, arguments: &List) -> Outcome {
         let pause = pauses.get(lock.part_of.as_ref().unwrap_or(&lock.name));
         as_json(lock, pause.or(pauses.get(&lock.name)).copied(), now_ms)
     };
-    print(&match arguments.json {
-        true => format!("{}\n", Value::from_iter(locks.iter().map(json))),
-        false => {
-            scope_line(client)
-                + &table::aligned("", HEADINGS, rows(&locks, pauses, now_ms).into_iter())
-        }
+    print(&if arguments.json {
+        format!("{}\n", Value::from_iter(locks.iter().map(json)))
+    } else {
+        scope_line(client) + &table::aligned("", HEADINGS, rows(&locks, pauses, now_ms).into_iter())
     })?;
     if is_truncated {
         say(

@@ -120,7 +120,8 @@ pub mod tests {
         one.label = Some("a\x1b[2J".to_owned());
         one.host = None;
         assert_eq!(who(&one), "a\u{fffd}[2J (process 7)");
-        (one.label, one.pid) = (None, None);
+        one.label = None;
+        one.pid = None;
         assert_eq!(who(&one), "an unnamed client");
         one.foreign = true;
         assert_eq!(who(&one), "a client of portalocker");

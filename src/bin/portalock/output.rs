@@ -112,9 +112,10 @@ pub fn quote(name: &str) -> String {
 
 /// A time as text: in milliseconds if it is shorter than a second, otherwise in whole seconds.
 pub fn span(span: Duration) -> String {
-    let kept = match span < Duration::from_secs(1) {
-        true => Duration::from_millis(span.as_millis().try_into().unwrap_or_default()),
-        false => Duration::from_secs(span.as_secs()),
+    let kept = if span < Duration::from_secs(1) {
+        Duration::from_millis(span.as_millis().try_into().unwrap_or_default())
+    } else {
+        Duration::from_secs(span.as_secs())
     };
     humantime::format_duration(kept).to_string()
 }

@@ -26,10 +26,7 @@ pub fn conceal(text: &str) -> String {
 
 /// Replaces an argument that the command line does not accept, if it may be a URL or a part of one.
 pub fn conceal_value(value: &str) -> String {
-    match value.contains("://") || value.contains('@') {
-        true => HIDDEN.to_owned(),
-        false => conceal(value),
-    }
+    if value.contains("://") || value.contains('@') { HIDDEN.to_owned() } else { conceal(value) }
 }
 
 fn conceal_field(word: &str) -> String {

@@ -78,7 +78,7 @@ fn row(Member { holder: one, database, away, period, .. }: &Member, now_ms: u64)
         or_none(one.since_ms.and_then(member::date)),
         or_none(member::age(one, now_ms).map(seconds)),
         or_none(database.map(|number| number.to_string())),
-        or_none(one.reap_after().filter(|_| !is_period).map(span)),
+        or_none(if is_period { None } else { one.reap_after().map(span) }),
         or_none(one.label.as_deref().map(plain).filter(|label| !label.is_empty())),
     ]
 }
@@ -93,7 +93,8 @@ mod tests {
     #[test]
     fn columns_are_aligned() {
         let mut waiter = member("b", State::Waiting);
-        (waiter.label, waiter.host) = (None, Some("日本".to_owned()));
+        waiter.label = None;
+        waiter.host = Some("日本".to_owned());
         waiter.since_ms = Some(u64::MAX);
         let text = of(&[member("a", State::Held).into(), waiter.into()], 62_000);
         let lines: Vec<_> = text.lines().collect();

@@ -39,7 +39,7 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
         let seen = check(client, &arguments.name, &mut shape, patience).map(|found| {
             // Begin to report a pause only if the lock has members. Without them the lock counts as free, and this wait ends
             // anyway.
-            let delay = found.pause.filter(|_| is_paused || !found.members.is_empty());
+            let delay = if is_paused || !found.members.is_empty() { found.pause } else { None };
             if let (false, Some(delay)) =
                 (std::mem::replace(&mut is_paused, delay.is_some()), delay)
             {

@@ -92,7 +92,9 @@ impl Connection {
             self.update(&mut core);
             return added.map(|_| ReplyReader::Other);
         }
-        core.session.transports().for_each(|transport| transport.tune(limit));
+        for transport in core.session.transports() {
+            transport.tune(limit);
+        }
         core.polling_pause = PollingPause::No;
         let ServedBy::KeepAlive(polled) = core.served_by else {
             core.watch_caller();

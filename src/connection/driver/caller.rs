@@ -74,7 +74,9 @@ impl Connection {
                 self.count(&mut core);
                 self.resolve_doubt(&mut core, now);
             }
-            waker.iter().for_each(|waker| waker.arm());
+            if let Some(waker) = &waker {
+                waker.arm();
+            }
             let phase = core.session.phase_of(waiter.names(), waiter.attempt());
             if waiter.has_news() || !core.session.is_open() {
                 return self.leave_to_keep_alive(core);

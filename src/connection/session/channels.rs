@@ -114,8 +114,12 @@ impl Channels {
         let next = state.next_timer();
         let old = std::mem::replace(&mut state.timer, next);
         if old != next {
-            old.map(|at| self.timers.remove(&(at, state.number)));
-            next.map(|at| self.timers.insert((at, state.number), state.names().clone()));
+            if let Some(at) = old {
+                self.timers.remove(&(at, state.number));
+            }
+            if let Some(at) = next {
+                self.timers.insert((at, state.number), state.names().clone());
+            }
         }
         if state.is_empty() {
             self.states.remove(names.channel().as_bytes());

@@ -60,7 +60,8 @@ impl MasterCheck {
             && *own.during.start() + session / FIRST_CHECK_PART <= now
             && self.begun.is_none_or(|begun| begun + session / SPACING_PART <= now);
         if is_due {
-            (self.begun, self.is_running) = (Some(now), true);
+            self.begun = Some(now);
+            self.is_running = true;
         }
         is_due
     }

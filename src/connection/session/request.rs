@@ -50,7 +50,9 @@ impl Ended {
     }
 
     pub(super) fn extend(&mut self, requests: impl IntoIterator<Item = Request>) {
-        requests.into_iter().for_each(|request| self.push(request));
+        for request in requests {
+            self.push(request);
+        }
     }
 }
 
@@ -159,7 +161,9 @@ impl Request {
     pub(super) fn confirm_in(&mut self, term: &str) {
         // Ignore a confirmation that arrives after the release was sent. The commands of the release were built from the `term`
         // stored in the entry, so that value must not change afterwards.
-        if let Some(reserved) = self.reserved.as_mut().filter(|_| !self.hold.is_releasing()) {
+        if let Some(reserved) = &mut self.reserved
+            && !self.hold.is_releasing()
+        {
             reserved.entry.confirm_in(term, self.hold.is_held() || reserved.comeback.is_some());
         }
     }
@@ -349,7 +353,9 @@ impl Request {
                     self.notify(RequestEvent::Granted { id, token });
                 }
                 Output::Returned => {
-                    self.reserved.iter_mut().for_each(|reserved| reserved.comeback = None);
+                    if let Some(reserved) = &mut self.reserved {
+                        reserved.comeback = None;
+                    }
                     self.notify(RequestEvent::Back(id));
                 }
                 Output::Verified(at) => {
@@ -367,7 +373,9 @@ impl Request {
     fn unreserve(&self, membership: &MembershipView<'_>, commands: &mut Commands) {
         let Some(entry) = self.entry() else { return };
         let term = entry.ends_pause_of(membership.contender.mutation());
-        if let Some(term) = term.filter(|_| self.hold.is_releasing()) {
+        if let Some(term) = term
+            && self.hold.is_releasing()
+        {
             commands.end_pause(membership.names, term, self.listener.pause(entry));
         }
         commands.unreserve(membership.names, entry);
@@ -467,9 +475,10 @@ impl Request {
             let instant = |end: Option<u64>| {
                 now.checked_add(Duration::from_millis(end?.saturating_sub(self.listener.unix_ms())))
             };
-            let obstacle = match listing.pause_ends > listing.period_ends {
-                true => instant(listing.pause_ends).map(Obstacle::Pause),
-                false => instant(listing.period_ends).map(Obstacle::Period),
+            let obstacle = if listing.pause_ends > listing.period_ends {
+                instant(listing.pause_ends).map(Obstacle::Pause)
+            } else {
+                instant(listing.period_ends).map(Obstacle::Period)
             };
             self.notify_wait(WaitChange::Blocked(obstacle));
         }

@@ -51,7 +51,8 @@ pub(super) fn drive(core: &LockCore, job: Job, caller: Caller) -> Progress {
     loop {
         match core.step(&mut inner, job, input) {
             Action::Wait(until) if caller == Caller::Waiting => {
-                (inner, input) = (core.sleep(inner, until), Input::Woken)
+                inner = core.sleep(inner, until);
+                input = Input::Woken;
             }
             Action::Wait(until) => return Progress::Pending(until),
             Action::End(outcome, spare) => {

@@ -27,12 +27,16 @@ impl Alarm {
 
     /// Makes the timer fire at this time at the latest. `None` changes nothing.
     pub(super) fn by(&self, time: Option<Instant>) {
-        lock(&self.0).iter_mut().for_each(|timer| timer.bring_forward(time));
+        if let Some(timer) = &mut *lock(&self.0) {
+            timer.bring_forward(time);
+        }
     }
 
     /// Sets the timer, also to a later time. `None` unsets it.
     pub(super) fn set(&self, time: Option<Instant>) {
-        lock(&self.0).iter_mut().for_each(|timer| timer.set(time));
+        if let Some(timer) = &mut *lock(&self.0) {
+            timer.set(time);
+        }
     }
 
     /// Polls the task again a little later. For a task that would otherwise block on a mutex of a suspended thread of the
@@ -43,7 +47,9 @@ impl Alarm {
 
     pub(super) fn end(&self) {
         let timer = lock(&self.0).take();
-        timer.into_iter().for_each(|mut timer| timer.end());
+        if let Some(mut timer) = timer {
+            timer.end();
+        }
     }
 }
 

@@ -68,7 +68,9 @@ impl<A: Send + 'static> CallbackSlot<A> {
 
     fn replace(&self, new: Vec<Arc<Callback<A>>>) -> Retired<A> {
         let old = std::mem::replace(&mut *lock(&self.current), new);
-        old.iter().for_each(|callback| callback.retire());
+        for callback in &old {
+            callback.retire();
+        }
         Retired(old)
     }
 

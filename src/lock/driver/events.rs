@@ -100,9 +100,10 @@ struct QueuedEvents {
 
 impl QueuedEvents {
     fn push(&mut self, topic: Topic, event: Event) {
-        match self.events.len() < MAX_EVENTS {
-            true => self.events.push_back((topic, event)),
-            false => self.backlog.push(topic, event),
+        if self.events.len() < MAX_EVENTS {
+            self.events.push_back((topic, event));
+        } else {
+            self.backlog.push(topic, event);
         }
     }
 
@@ -340,8 +341,12 @@ mod tests {
     #[test]
     fn an_overflow_event_counts_the_dropped_events() {
         let events = Events::new().unwrap();
-        (0..MAX_EVENTS + 3).for_each(|tag| events.push(notice(tag), &AtomicBool::new(false)));
-        (0..MAX_EVENTS).for_each(|tag| assert_eq!(next(&events).unwrap().tag, tag));
+        for tag in 0..MAX_EVENTS + 3 {
+            events.push(notice(tag), &AtomicBool::new(false));
+        }
+        for tag in 0..MAX_EVENTS {
+            assert_eq!(next(&events).unwrap().tag, tag);
+        }
         push(&events, 7);
         assert!(matches!(next(&events).unwrap().kind, EventKind::Overflow(3)));
         assert_eq!(next(&events).unwrap().tag, 7);
@@ -378,7 +383,9 @@ mod tests {
         let events = Events::new().unwrap();
         let locks = [AtomicBool::new(false), AtomicBool::new(false)];
         // Both locks have the same tag.
-        [0, 1, 0].into_iter().for_each(|at| events.push(event(7), &locks[at]));
+        for at in [0, 1, 0] {
+            events.push(event(7), &locks[at]);
+        }
         events.forget(&locks[0]);
         assert_eq!(next(&events).unwrap().tag, 7);
         assert!(!is_raised(&events) && next(&events).is_none());

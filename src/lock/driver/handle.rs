@@ -185,7 +185,9 @@ impl Handle {
     /// Sends the result of the present acquire to this callback, or to the event queue if there is none.
     pub(super) fn report_to(&self, done: Option<AcquiredCallback>) {
         let done = done.map(|call| self.on_acquired.add(call));
-        if let Some(done) = done.as_ref().filter(|_| self.is_closed()) {
+        if let Some(done) = &done
+            && self.is_closed()
+        {
             done.retire();
         }
         lock(&self.reports).outlet = Some(done.map_or(Outlet::Queue, Outlet::Callback));

@@ -42,9 +42,9 @@ impl Drop for LingeringLocks {
     fn drop(&mut self) {
         let Ok(Locks { with_own_connection, sharing }) = self.0.get_mut() else { return };
         let cores = with_own_connection.iter().chain(&*sharing).filter_map(Weak::upgrade);
-        cores
-            .filter(|core| core.handle.generation.is_ours())
-            .for_each(|core| core.stop_lingering());
+        for core in cores.filter(|core| core.handle.generation.is_ours()) {
+            core.stop_lingering();
+        }
     }
 }
 

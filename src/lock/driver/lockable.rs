@@ -44,7 +44,9 @@ pub(crate) trait Lockable: Send + Sync + 'static {
     /// Registers the object's single locks, including those that are built later, in the client's list of locks that may stay on
     /// their lock channels for a period after their release.
     fn report_parts_to(&self, lingering: &Arc<LingeringLocks>) {
-        self.parts().iter().for_each(|part| lingering.add(part));
+        for part in &self.parts() {
+            lingering.add(part);
+        }
     }
     fn fencing_token(&self) -> Option<u64>;
     fn slots(&self) -> Vec<u32> {

@@ -137,7 +137,9 @@ impl Operation {
         if let Progress::Ended(outcome) = &progress {
             self.note(outcome.clone());
             self.awaited.pop_front();
-            if let Some(next) = self.next.take_if(|_| self.awaited.is_empty()) {
+            if self.awaited.is_empty()
+                && let Some(next) = self.next.take()
+            {
                 *self = next(self.outcome.clone());
             }
         }

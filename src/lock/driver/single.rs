@@ -19,7 +19,7 @@ use crate::connection::Connection;
 use crate::connection::session::{
     AttemptId, Inquirer, Inquiry, Orphan, Question, Response, WriterSign,
 };
-use crate::lock::state::{HoldId, Job, Release, cancelled_error};
+use crate::lock::state::{HoldId, Job, PeriodRemoval, Release, cancelled_error};
 use crate::protocol::hold::{Certainty, Storage};
 use crate::protocol::{Mode, StoredEntry};
 use crate::runtime::uptime;
@@ -171,11 +171,13 @@ impl LockCore {
     /// With `defers_release`, the member stays on the lock channel until the period ends.
     pub(crate) fn begin_period(&self, span: Duration, defers_release: bool) -> Option<Storage> {
         let mut inner = self.inner();
-        let call =
+        let action =
             self.change(&mut inner, |machine, now| machine.begin_period(span, defers_release, now));
         let storage = inner.machine.period_storage();
         drop(inner);
-        call.into_iter().for_each(|call| _ = perform(self, call, Caller::Polling));
+        if let Some(action) = action {
+            perform(self, action, Caller::Polling);
+        }
         storage
     }
 
@@ -184,8 +186,13 @@ impl LockCore {
     pub(super) fn remove_period(&self, only: Option<HoldId>) -> bool {
         let removal =
             self.change(&mut self.inner(), |machine, now| machine.give_period_back(only, now));
-        let Some(call) = removal else { return false };
-        call.into_iter().for_each(|call| _ = perform(self, call, Caller::Polling));
+        match removal {
+            PeriodRemoval::NoPeriod => return false,
+            PeriodRemoval::ByOtherConnection => {}
+            PeriodRemoval::ByAction(action) => {
+                perform(self, *action, Caller::Polling);
+            }
+        }
         true
     }
 

@@ -181,7 +181,8 @@ impl Tally {
     pub(crate) fn caller_has_turn(&self, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {
-            (state.callers, state.turn) = (state.callers - 1, waited);
+            state.callers -= 1;
+            state.turn = waited;
             self.counters.begins_later();
         }
     }
@@ -201,13 +202,15 @@ impl Tally {
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);
         state.is_closed = true;
-        (0..std::mem::take(&mut state.callers))
-            .for_each(|_| self.count(Status::Cancelled, None, false));
+        for _ in 0..std::mem::take(&mut state.callers) {
+            self.count(Status::Cancelled, None, false);
+        }
     }
 
     fn count(&self, status: Status, waited: Option<Duration>, is_hand_over: bool) {
         // `Locked` means that the acquire gave up at once, so it does not count as a wait.
-        self.counters.ends(status, waited.filter(|_| status != Status::Locked));
+        let waited = if status == Status::Locked { None } else { waited };
+        self.counters.ends(status, waited);
         if status == Status::Ok && is_hand_over {
             self.counters.handed_over();
         }

@@ -72,7 +72,7 @@ impl Join {
         };
         let (contender, names) = (contender.with_mutant(settings.mutant), settings.names.clone());
         let is_new = comeback.is_none();
-        let tokens = settings.tokens.filter(|_| is_new);
+        let tokens = if is_new { settings.tokens } else { None };
         let rules = Rules {
             mode: self.mode,
             timeouts,

@@ -39,7 +39,7 @@ pub use errors::pause_error;
 pub(crate) use errors::{
     cancelled_error, closed_error, in_use_error, lost_error, not_held_error, pause_hint,
 };
-pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now};
+pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now, PeriodRemoval};
 pub use join::Join;
 pub use lock::Machine;
 pub use release::Release;

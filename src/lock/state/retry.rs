@@ -84,7 +84,10 @@ impl RetryPolicy {
         let deadline = span.map(|span| now + span.min(MAX_SPAN));
         let (step, end) = (step.min(MAX_SPAN), now + patience);
         // A waiter can be called from the line just before its timeout. Leave the server time to answer its join.
-        let end = deadline.filter(|_| !once).map_or(end, |deadline| end.max(deadline + step));
+        let end = match deadline {
+            Some(deadline) if !once => end.max(deadline + step),
+            _ => end,
+        };
         Self {
             once,
             non_blocking: once || non_blocking,
@@ -140,7 +143,9 @@ impl RetryPolicy {
 
     /// Notes that the server has completed a step of the attempt at this time. That extends the time limit of a first attempt.
     pub fn stepped(&mut self, at: Instant) {
-        self.first.iter_mut().for_each(|first| first.stepped = first.stepped.max(at));
+        if let Some(first) = &mut self.first {
+            first.stepped = first.stepped.max(at);
+        }
     }
 
     /// When the acquire has to wake up next, to check whether its time is up.

@@ -68,7 +68,8 @@ impl<C: Clone> Return<C> {
     }
 
     pub(super) fn fail(&mut self, why: String, now: Instant) {
-        (self.failure, self.stage) = (Some(why), Stage::BackingOff(now + PAUSE));
+        self.failure = Some(why);
+        self.stage = Stage::BackingOff(now + PAUSE);
     }
 
     /// The loss if the holder does not get back in time.

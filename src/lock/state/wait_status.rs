@@ -63,13 +63,18 @@ impl WaitStatus {
     ) -> bool {
         match change {
             WaitChange::Queued(ahead) => {
-                (self.has_waited, self.stalled_by) = (true, None);
-                (self.ahead, self.is_queued, self.is_hand_over) = (Some(ahead), true, false);
+                self.has_waited = true;
+                self.stalled_by = None;
+                self.ahead = Some(ahead);
+                self.is_queued = true;
+                self.is_hand_over = false;
                 notices.push_back(Notice::Queued(ahead));
                 return true;
             }
             WaitChange::Waited(ahead) => {
-                (self.has_waited, self.ahead, self.is_hand_over) = (true, Some(ahead), true);
+                self.has_waited = true;
+                self.ahead = Some(ahead);
+                self.is_hand_over = true;
             }
             WaitChange::Unqueued => self.is_queued = false,
             WaitChange::Freed => self.is_hand_over = self.ahead.is_some(),
@@ -84,9 +89,14 @@ impl WaitStatus {
                 notices.push_back(Notice::Blocked(Obstacle::Pause(until)));
                 return true;
             }
-            WaitChange::Taken => (self.pause_ends, self.awaited_pause) = (None, None),
+            WaitChange::Taken => {
+                self.pause_ends = None;
+                self.awaited_pause = None;
+            }
             WaitChange::Unanswered => {
-                (self.has_waited, self.stalled_by, self.was_unanswered) = (true, None, true);
+                self.has_waited = true;
+                self.stalled_by = None;
+                self.was_unanswered = true;
                 // If the server refuses the reap, the silence will not end by itself. So tell the user early.
                 let soon = settings.timing.unavailable / 2;
                 if self.has_scanned(

@@ -95,13 +95,13 @@ impl LeaderWatch {
         let is_old = |view: &mut Shown| !view.is_new && !view.is_closed;
         let woken = self.shared.changed.wait_timeout_while(lock(&self.shared.view), limit, is_old);
         let (mut view, _) = woken.unwrap_or_else(PoisonError::into_inner);
-        match view.latest.clone().filter(|_| view.is_new) {
+        match view.latest.clone() {
             _ if view.is_closed => Err(Error::new(Status::Cancelled, "the watch is closed")),
-            Some(latest) => {
+            Some(latest) if view.is_new => {
                 view.is_new = latest.as_ref().is_err_and(|error| !error.is_retryable());
                 latest
             }
-            None => Err(Error::new(Status::Timeout, "the leader has not changed in time")),
+            _ => Err(Error::new(Status::Timeout, "the leader has not changed in time")),
         }
     }
 
@@ -209,12 +209,14 @@ impl WatchThread {
                 if !belief.leader.as_ref().is_some_and(|shown| shown.is_same_term(&leader)) {
                     self.show(Ok(Some(leader.member.clone())));
                 } else if let Some(Ok(Some(shown))) = &mut lock(&self.shared.view).latest {
-                    (shown.period, shown.away) = (leader.member.period, leader.member.away);
+                    shown.period = leader.member.period;
+                    shown.away = leader.member.away;
                 }
                 belief.leader = Some(*leader);
             }
             Report::Nobody => {
-                (belief.leader, belief.until) = (None, Some(now + HAND_OVER));
+                belief.leader = None;
+                belief.until = Some(now + HAND_OVER);
                 self.show(Ok(None));
             }
             Report::Silence if now < *belief.until.get_or_insert(now + PATIENCE) => {
@@ -239,7 +241,8 @@ impl WatchThread {
     fn show(&self, latest: Result<Option<Member>>) {
         let mut view = lock(&self.shared.view);
         if view.latest.as_ref() != Some(&latest) {
-            (view.latest, view.is_new) = (Some(latest), true);
+            view.latest = Some(latest);
+            view.is_new = true;
             self.shared.changed.notify_all();
         }
     }

@@ -124,7 +124,8 @@ impl<'a> Watcher<'a> {
                 None
             }
             Frame::Answer(Answer::Followed(is_there)) => {
-                self.sought.take().filter(|_| is_there == [false]).map(WatcherEvent::Gone)
+                let sought = self.sought.take();
+                if is_there == [false] { sought.map(WatcherEvent::Gone) } else { None }
             }
             Frame::Unsubscribed { .. } => Some(WatcherEvent::Unsubscribed),
             _ => None,
@@ -155,7 +156,8 @@ impl<'a> Watcher<'a> {
                     .unwrap_or_else(Report::silence),
             );
         }
-        (self.asks_at, self.is_reporter) = (Instant::now() + EVERY, true);
+        self.asks_at = Instant::now() + EVERY;
+        self.is_reporter = true;
         let mut commands = Commands::of(self.names);
         commands.question(&["HGETALL", &self.names.reservation_key(Mode::Exclusive).to_string()]);
         self.observer.server.send(commands);
@@ -210,8 +212,8 @@ impl<'a> Watcher<'a> {
     fn read_report(&mut self, message: &str) -> Option<Report> {
         let (sender, report) = message.split_once(' ')?;
         if HolderId::parse(sender)? < self.id.0 || !self.is_reporter {
-            (self.asks_at, self.is_reporter) =
-                (Instant::now() + TAKE_OVER + self.id.delay(), false);
+            self.asks_at = Instant::now() + TAKE_OVER + self.id.delay();
+            self.is_reporter = false;
             self.close_through(u32::MAX);
         }
         Some(Report::read(report))

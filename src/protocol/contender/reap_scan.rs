@@ -156,7 +156,9 @@ impl ReapScan {
 
     /// Keeps this scan from reaping the connections that `is_spared` accepts, by removing them from its list of members.
     pub(super) fn spare(&mut self, is_spared: impl Fn(&Suspect) -> bool) {
-        self.listed.iter_mut().for_each(|listed| listed.retain(|suspect| !is_spared(suspect)));
+        if let Some(listed) = &mut self.listed {
+            listed.retain(|suspect| !is_spared(suspect));
+        }
     }
 
     fn is_alive(&self, suspect: &Suspect) -> bool {

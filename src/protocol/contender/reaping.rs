@@ -81,7 +81,8 @@ impl Contender {
         let Some(scan) = self.reap_scan_mut() else { return };
         scan.overdue.extend(overdue);
         if scan.step == ScanStep::Waiting {
-            (scan.step, scan.coverage) = (ScanStep::Counting, None);
+            scan.step = ScanStep::Counting;
+            scan.coverage = None;
             self.count();
         }
     }
@@ -132,7 +133,9 @@ impl Contender {
         let may_restart = scan.coverage.is_some() && restarts < MOST_SCANS_IN_A_ROW;
         if may_restart || scan.silent().next().is_none() {
             self.begin_scan(now);
-            self.reap_scan_mut().into_iter().for_each(|scan| scan.restarts = restarts);
+            if let Some(scan) = self.reap_scan_mut() {
+                scan.restarts = restarts;
+            }
         }
     }
 
@@ -163,7 +166,9 @@ impl Contender {
 
     /// Records that a member is alive, because it has pinged.
     pub(super) fn note_life(&mut self, id: &MemberId, shared_id: Option<SharedConnectionId>) {
-        self.reap_scan_mut().into_iter().for_each(|scan| scan.heard(id, shared_id));
+        if let Some(scan) = self.reap_scan_mut() {
+            scan.heard(id, shared_id);
+        }
     }
 
     /// Handles the echo of one of this contender's pings. In a reap scan, the suspects' time to answer starts with the echo of
@@ -180,7 +185,8 @@ impl Contender {
     pub(super) fn relists_after_count(&mut self, now: Time) -> bool {
         match self.reap_scan_mut() {
             Some(scan) if scan.step == ScanStep::Counting => {
-                (scan.step, scan.relisted_at) = (ScanStep::Listing, now);
+                scan.step = ScanStep::Listing;
+                scan.relisted_at = now;
                 self.outputs.push_back(Output::ListMembers);
                 true
             }
@@ -200,7 +206,9 @@ impl Contender {
         let notes: Vec<_> = announcing.map(note).collect();
         if !notes.is_empty() && !self.is_mutant(Mutant::NeverNote) {
             let next = now.saturating_add(self.timing.unavailable / 2);
-            self.waiting_mut().into_iter().for_each(|waiting| waiting.next_notes = next);
+            if let Some(waiting) = self.waiting_mut() {
+                waiting.next_notes = next;
+            }
             self.outputs.extend(notes);
         }
     }
@@ -245,7 +253,8 @@ impl Contender {
         }
         // A shared connection keeps its name when it leaves and rejoins, so it may have missed the ping. Ping again between two
         // counts of its presence channel. It owes an answer only if both counts find it.
-        (scan.timed, scan.since) = (next, None);
+        scan.timed = next;
+        scan.since = None;
         self.outputs.push_back(Output::CheckPresence(watched.clone()));
         self.ask(now);
         self.outputs.push_back(Output::CheckPresence(watched));
@@ -263,7 +272,8 @@ impl Contender {
         let listed = scan.silent().filter(|suspect| list.contains(suspect));
         let (ended, others): (Vec<_>, Vec<_>) = listed.partition(|one| overdue.contains(one));
         let goes_on = !others.is_empty();
-        (scan.listed, scan.step) = (Some(others), ScanStep::Waiting);
+        scan.listed = Some(others);
+        scan.step = ScanStep::Waiting;
         self.outputs.extend(ended.into_iter().map(Output::Reap));
         if goes_on { self.ask_again(now) } else { self.begin_scan(now) }
     }
@@ -357,8 +367,11 @@ impl Contender {
     pub(super) fn note_scan_of_other(&mut self, now: Time, ping: &Ping) {
         let Asker::Member { id, wants: Mode::Shared, .. } = ping.asker else { return };
         let is_reliable = !ping.is_brief && id < self.id || self.is_mutant(Mutant::RelyOnAnyScan);
-        if ping.audience == Audience::All && (is_reliable || self.is_brief(now)) {
-            self.waiting_mut().into_iter().for_each(|waiting| waiting.scan_heard_at = Some(now));
+        if ping.audience == Audience::All
+            && (is_reliable || self.is_brief(now))
+            && let Some(waiting) = self.waiting_mut()
+        {
+            waiting.scan_heard_at = Some(now);
         }
     }
 

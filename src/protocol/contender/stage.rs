@@ -107,10 +107,14 @@ impl Waiting {
     pub(super) fn resolve(&mut self, now: Time) {
         self.probe = Probe::Resolved { at: now };
         self.has_met_all = true;
-        (self.late_since, self.scan_heard_at) = (None, None);
-        (self.reap_scan, self.repeats, self.hurries) = (None, 0, 0);
+        self.late_since = None;
+        self.scan_heard_at = None;
+        self.reap_scan = None;
+        self.repeats = 0;
+        self.hurries = 0;
         self.hurried_since = None;
-        (self.counted_at, self.queue_changed_at) = (now, now);
+        self.counted_at = now;
+        self.queue_changed_at = now;
     }
 
     /// Tells whether the reap scan waits for a reply of the server.

@@ -337,11 +337,17 @@ fn a_truncated_message_is_not_a_message() {
     let names = names();
     let asker = Asker::Member { id: ID, wants: Mode::Shared, shared_id: None, ticket: None };
     let ping = write_ping(&names, &Ping::new(ReplyTo::Token(9), asker, Audience::All));
-    (0..ping.len()).for_each(|end| assert_eq!(read_ping(&names, &ping[..end]), None));
+    for end in 0..ping.len() {
+        assert_eq!(read_ping(&names, &ping[..end]), None);
+    }
     let event = write_event(ChannelEvent::Left(ID));
-    (0..event.len()).for_each(|end| assert_eq!(read_event(&event[..end]), None));
+    for end in 0..event.len() {
+        assert_eq!(read_event(&event[..end]), None);
+    }
     let whole = altered(json!({}));
-    (0..whole.len()).for_each(|end| assert_eq!(pong(&whole[..end]), legacy()));
+    for end in 0..whole.len() {
+        assert_eq!(pong(&whole[..end]), legacy());
+    }
 }
 
 /// Adds these fields to a JSON message.
@@ -365,7 +371,9 @@ fn a_written_message_of_the_line_reads_back_unchanged() {
         // Unknown fields are ignored.
         let more = with(written.clone(), json!({"since": 7, "queue": 2}));
         assert_eq!(read_come(more.as_bytes()), Some(message));
-        (0..written.len()).for_each(|end| assert_eq!(read_come(&written[..end]), None));
+        for end in 0..written.len() {
+            assert_eq!(read_come(&written[..end]), None);
+        }
         // On the other channels the message has no meaning.
         assert_eq!(read_ping(&names(), &written), None);
         assert_eq!(read_event(&written), None);
@@ -374,7 +382,9 @@ fn a_written_message_of_the_line_reads_back_unchanged() {
 
 #[test]
 fn unknown_messages_of_the_line_are_ignored() {
-    garbage().iter().for_each(|payload| assert_eq!(read_come(payload), None));
+    for payload in garbage().iter() {
+        assert_eq!(read_come(payload), None);
+    }
     for payload in [
         json!({"line": "come"}),
         json!({"line": "come", "after": 7}),

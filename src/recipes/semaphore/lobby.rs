@@ -104,7 +104,8 @@ impl Lobby {
             }));
         }
         if needs_sizes {
-            (self.has_counted_sizes, self.step) = (true, Step::Arriving);
+            self.has_counted_sizes = true;
+            self.step = Step::Arriving;
         } else {
             let chance = if self.tried.is_empty() { 0 } else { parts.random() as usize };
             self.step = Step::Trying(SlotAttempt::new(free[chance % free.len()], !has_own_size));

@@ -172,8 +172,9 @@ impl Offers {
                     ticket.offer = ticket.offer.or((slot < config.permits()).then_some(slot));
                 }
                 Response::Offers(OfferNews::Drawn(number)) => {
-                    (ticket.number, ticket.answered_at, ticket.enters_at) =
-                        (Some(number), Some(now), Some(now));
+                    ticket.number = Some(number);
+                    ticket.answered_at = Some(now);
+                    ticket.enters_at = Some(now);
                 }
                 Response::Offers(OfferNews::Check) => self.has_to_check = true,
                 Response::Offers(OfferNews::Place { ahead, is_full, is_behind_blocked }) => {
@@ -183,8 +184,9 @@ impl Offers {
                     } else {
                         0
                     };
-                    (ticket.answered_at, ticket.ahead, ticket.is_full) =
-                        (Some(now), ahead, is_full);
+                    ticket.answered_at = Some(now);
+                    ticket.ahead = ahead;
+                    ticket.is_full = is_full;
                     if is_full || ahead > 0 {
                         parts.note_wait();
                     }
@@ -254,7 +256,9 @@ impl Offers {
     pub(super) fn decline(&mut self, now: Instant) {
         if let Some(ticket) = &mut self.ticket {
             let delay = back_off(FIRST_CALLS_EVERY, self.declined);
-            (ticket.offer, ticket.is_full, ticket.enters_at) = (None, false, Some(now + delay));
+            ticket.offer = None;
+            ticket.is_full = false;
+            ticket.enters_at = Some(now + delay);
             self.declined += 1;
         }
     }

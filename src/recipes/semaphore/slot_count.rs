@@ -109,7 +109,8 @@ impl Counting {
         let now = parts.now();
         match self.mailbox.as_ref().and_then(Mailbox::take) {
             Some(Response::Counts(counts)) => {
-                (self.mailbox, self.answer_by) = (None, None);
+                self.mailbox = None;
+                self.answer_by = None;
                 if let Some(count) = self.read(config, counts)? {
                     return Ok(Some(count));
                 }
@@ -117,12 +118,17 @@ impl Counting {
             // A cluster refuses commands with several keys while it moves their hash slot. Count without the entries: acquiring a
             // slot finds its entry anyway.
             Some(Response::Refused(_)) if self.scope.entries => {
-                (self.mailbox, self.partial, self.scope.entries) = (None, None, false);
+                self.mailbox = None;
+                self.partial = None;
+                self.scope.entries = false;
             }
             Some(Response::Refused(error)) if limit.is_over(now) || !error.is_retryable() => {
                 return Err(error);
             }
-            Some(_) => (self.mailbox, self.rests_until) = (None, Some(now + AFTER_REFUSAL)),
+            Some(_) => {
+                self.mailbox = None;
+                self.rests_until = Some(now + AFTER_REFUSAL);
+            }
             None => {}
         }
         self.ask(config, parts);

@@ -63,7 +63,9 @@ impl TurnAtGate {
                 return Err(others_wait());
             }
             if self.seen.as_ref() != Some(&count.free) || is_crowded || is_paused {
-                (self.seen, self.moved, self.ahead) = (Some(count.free), parts.now(), 0);
+                self.seen = Some(count.free);
+                self.moved = parts.now();
+                self.ahead = 0;
             }
             self.check_movement(config, parts)?;
             self.counts_at = parts.now() + COUNT_EVERY;

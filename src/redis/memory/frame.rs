@@ -71,7 +71,9 @@ pub(super) fn write(out: &mut Vec<u8>, frame: &Frame) {
 
 fn write_items(out: &mut Vec<u8>, kind: u8, items: &[Frame]) {
     writer::header(out, kind, items.len());
-    items.iter().for_each(|item| write(out, item));
+    for item in items {
+        write(out, item);
+    }
 }
 
 fn write_line(out: &mut Vec<u8>, kind: u8, text: &str) {

@@ -87,9 +87,10 @@ impl LocalServer for Memory {
 impl LocalSession for MemorySession {
     /// Executes the complete commands among the bytes. An incomplete one is kept until its rest arrives.
     fn send(&self, bytes: &[u8]) -> io::Result<usize> {
-        match lock(&self.state).execute_received(self.id, bytes) {
-            true => Ok(bytes.len()),
-            false => Err(io::ErrorKind::BrokenPipe.into()),
+        if lock(&self.state).execute_received(self.id, bytes) {
+            Ok(bytes.len())
+        } else {
+            Err(io::ErrorKind::BrokenPipe.into())
         }
     }
 
@@ -161,7 +162,9 @@ mod tests {
         let ((slow, end), (quick, _other)) = (enter(&memory), enter(&memory));
         slow.send(&cmd("SUBSCRIBE").arg("c").get_packed_command()).unwrap();
         read(&slow, &end);
-        (0..40).for_each(|number| publish(&quick, &vec![number; 50_000]));
+        for number in 0..40 {
+            publish(&quick, &vec![number; 50_000]);
+        }
         assert!(slow.behind.load(Ordering::SeqCst));
         let (came, over) = read(&slow, &end);
         let head = b">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$50000\r\n";
@@ -177,7 +180,9 @@ mod tests {
         let memory = Memory::named("never").unwrap();
         let ((stuck, _end), (quick, other)) = (enter(&memory), enter(&memory));
         stuck.send(&cmd("SUBSCRIBE").arg("c").get_packed_command()).unwrap();
-        (0..40).for_each(|_| publish(&quick, &vec![0; 1 << 20]));
+        for _ in 0..40 {
+            publish(&quick, &vec![0; 1 << 20]);
+        }
         assert!(stuck.send(&cmd("PING").get_packed_command()).is_err());
         read(&quick, &other);
         publish(&quick, b"more");

@@ -21,7 +21,9 @@ pub fn run_ping(host: &mut impl ScriptHost, script: &[u8], words: &[&[u8]]) -> O
             } else {
                 &[]
             };
-            to.iter().for_each(|channel| host.send(channel, ping));
+            for channel in to {
+                host.send(channel, ping);
+            }
             &[channel, readers, waiting]
         }
         _ => return None,

@@ -370,10 +370,11 @@ impl Reservations {
             (b"renewal", 0) => Some("gone"),
             (b"renewal", _) => {
                 for key in rivals {
-                    self.hash(key, now).into_iter().for_each(|hash| {
-                        hash.fields
-                            .retain(|field, _| field == PERIOD || claim.is_reader && field == PAUSE)
-                    });
+                    if let Some(hash) = self.hash(key, now) {
+                        hash.fields.retain(|field, _| {
+                            field == PERIOD || claim.is_reader && field == PAUSE
+                        });
+                    }
                 }
                 None
             }
@@ -403,9 +404,10 @@ impl Reservations {
             Some((its, expiry, _)) if its == term || its == NO_TERM => expiry >= now,
             found => {
                 let rest = found.map_or(&[][..], |(.., rest)| rest);
-                let own =
-                    found.filter(|_| has_period).map(|(_, expiry, _)| expiry.max(now + pause));
-                let expiry = own.map_or(*expires, |own| own.min(*expires));
+                let expiry = match found {
+                    Some((_, expiry, _)) if has_period => expiry.max(now + pause).min(*expires),
+                    _ => *expires,
+                };
                 *entry = [format!("{term} {expiry}").as_bytes(), rest].concat();
                 true
             }

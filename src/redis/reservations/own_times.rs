@@ -39,7 +39,9 @@ fn a_time_counts_for_its_name_until_its_last_object_is_gone() {
     let (mut times, [short, long]) = (OwnTimes::default(), [1, 9].map(Duration::from_secs));
     let [_short, first, second] = [short, long, long].map(|life| times.add("job", life));
     drop(first);
-    (0..1_000).for_each(|number| drop(times.add(&number.to_string(), long)));
+    for number in 0..1_000 {
+        drop(times.add(&number.to_string(), long));
+    }
     assert_eq!([times.longest("job"), times.longest("999")], [Some(long), None]);
     drop(second);
     assert_eq!(times.longest("job"), Some(short));

@@ -175,7 +175,7 @@ impl MasterTerm {
         let epoch = self.epoch(now);
         // With sentinels, a term is identified by the replication id and their epoch, a number that rises with each failover.
         // Unless a majority of them names this master, the epoch is unknown, and so is the term.
-        let known = self.known.as_ref().filter(|_| !self.lacks_quorum(now));
+        let known = if self.lacks_quorum(now) { None } else { self.known.as_ref() };
         let is_sure = known.is_some_and(|known| now < known.at + SURE_FOR);
         let term = known.map(|known| term(&known.replication_id, epoch)).unwrap_or_default();
         let asks_age = is_sure && self.questions == AgeQuestions::Due;
@@ -211,8 +211,10 @@ impl MasterTerm {
     }
 
     fn epoch(&self, now: Instant) -> u64 {
-        let quorum = self.quorum(now).filter(|_| !self.mutation.is(Mutant::TermWithoutEpoch));
-        quorum.map_or(0, |quorum| quorum.epoch)
+        if self.mutation.is(Mutant::TermWithoutEpoch) {
+            return 0;
+        }
+        self.quorum(now).map_or(0, |quorum| quorum.epoch)
     }
 
     /// The least age that the term has by now. `None` if the server has not been asked yet.

@@ -122,8 +122,10 @@ impl Commands {
         self.bytes.clear();
         self.asked.clear();
         self.expected.clear();
-        (self.checks, self.follow_messages) = (0, false);
-        (self.need_master, self.role_age) = (false, Duration::ZERO);
+        self.checks = 0;
+        self.follow_messages = false;
+        self.need_master = false;
+        self.role_age = Duration::ZERO;
         self.guard = names.filter(|names| names.slot().is_some()).map(Names::lasting_key);
     }
 
@@ -198,7 +200,9 @@ impl Commands {
         let Some(script) = self.asked[index].hashed.take() else { return };
         let [old, new] = [["EVALSHA", script.hash()], ["EVAL", script.text]].map(|words| {
             let mut bytes = Vec::new();
-            words.iter().for_each(|word| writer::bulk(&mut bytes, word.as_bytes()));
+            for word in &words {
+                writer::bulk(&mut bytes, word.as_bytes());
+            }
             bytes
         });
         let start = self.start_of(index);

@@ -573,8 +573,10 @@ fn front(value: &Value) -> Option<Front> {
 /// from `members` only if both counts are plausible, and the server takes them at the same moment. Otherwise the result could be
 /// too low, and the reader could overlook a writer.
 fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
-    let writers = counts::without_other_readers(members, readers);
-    writers.filter(|_| product.counts_atomically()).unwrap_or(members)
+    if !product.counts_atomically() {
+        return members;
+    }
+    counts::without_other_readers(members, readers).unwrap_or(members)
 }
 
 /// Turns two subscriber counts, of all members and of the readers, into an upper limit for the number of writers. The result also

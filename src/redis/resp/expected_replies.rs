@@ -36,12 +36,13 @@ impl ExpectedReplies {
     /// What the expected replies mean, for a series of `commands` commands. `None` if one of them has no expected reply, in which
     /// case all replies have to be parsed.
     pub(crate) fn outcome_of(&self, commands: usize) -> Option<ExpectedOutcome> {
-        self.outcome.filter(|_| self.commands == commands)
+        if self.commands == commands { self.outcome } else { None }
     }
 
     pub(super) fn clear(&mut self) {
         self.text.clear();
-        (self.commands, self.outcome) = (0, None);
+        self.commands = 0;
+        self.outcome = None;
     }
 
     /// Expects `+OK`.

@@ -159,7 +159,9 @@ impl Commands {
             let run = ClaimArguments { names, entry, claim, pong: b"", pause };
             self.reserve(Expect::Question, &run, &assumed, (&master_key, declares_all));
         }
-        readers.iter().for_each(|entry| self.remove_entry(Expect::Question, names, entry));
+        for entry in &readers {
+            self.remove_entry(Expect::Question, names, entry);
+        }
         let counter = names.fence_key().to_string();
         self.eval(Expect::Question, &DRAW_BY_CLOCK, words![&*counter], words!["1"]);
         self.question(&["PEXPIRE", &counter, "0"]);

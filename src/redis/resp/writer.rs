@@ -40,12 +40,16 @@ impl From<u64> for Word<'_> {
 /// Writes a command: its words, and then the names.
 pub(crate) fn command(out: &mut Vec<u8>, words: &[Word<'_>], names: &[Name<'_>]) {
     header(out, b'*', words.len() + names.len());
-    words.iter().for_each(|word| match word {
-        Word::Bytes(bytes) => bulk(out, bytes),
-        Word::Name(name) => self::name(out, *name),
-        Word::Number(number) => bulk(out, Buffer::new().format(*number).as_bytes()),
-    });
-    names.iter().for_each(|name| self::name(out, *name));
+    for word in words {
+        match word {
+            Word::Bytes(bytes) => bulk(out, bytes),
+            Word::Name(name) => self::name(out, *name),
+            Word::Number(number) => bulk(out, Buffer::new().format(*number).as_bytes()),
+        }
+    }
+    for name in names {
+        self::name(out, *name);
+    }
 }
 
 /// Writes a name as a bulk string.

@@ -33,7 +33,9 @@ impl BlockingConnection<'_> {
             keys.extend(anchors.iter().map(|slot| Names::master_key(Some(*slot))));
             commands.question(&["CLUSTER", "INFO"]);
         }
-        keys.iter().for_each(|key| commands.question(&["GET", key]));
+        for key in &keys {
+            commands.question(&["GET", key]);
+        }
         self.send(commands);
 
         let now_ms = millis_of(self.answer()?);

@@ -47,8 +47,10 @@ impl Counting {
     /// Returns one command that counts the members of each lock for which a waiter has asked. `None` if none has asked, or if the
     /// previous such command was too recent.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<(Lane, Commands)> {
-        let mut commands =
-            Commands::of(&self.due.front().filter(|_| self.next <= now)?.owner.names);
+        if now < self.next {
+            return None;
+        }
+        let mut commands = Commands::of(&self.due.front()?.owner.names);
         let mut bytes = 0;
         let fits = |count: &&CountRequest| {
             bytes += count.owner.names.channel().len();

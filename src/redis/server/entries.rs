@@ -10,9 +10,10 @@ impl BlockingConnection<'_> {
     pub(crate) fn remove_entries(&mut self, entries: &[(Names, &StoredEntry)]) -> Result<()> {
         let mut commands = Commands::default();
         for (names, StoredEntry { mode, holder, is_period, .. }) in entries {
-            match is_period {
-                true => commands.cancel_period(Expect::Question, names, holder),
-                false => commands.remove_field(Expect::Question, names, *mode, &**holder, None),
+            if *is_period {
+                commands.cancel_period(Expect::Question, names, holder);
+            } else {
+                commands.remove_field(Expect::Question, names, *mode, &**holder, None);
             }
         }
         self.send(commands);

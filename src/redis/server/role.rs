@@ -130,7 +130,9 @@ impl RoleWatch {
         {
             self.asked = now;
             commands.ask_role(question);
-            self.expected.iter().for_each(|hello| commands.expected.same_role(hello));
+            if let Some(hello) = &self.expected {
+                commands.expected.same_role(hello);
+            }
         }
         let may_be_node =
             names.is_some() && self.node.as_ref().is_some_and(NodeCheck::is_suspected);

@@ -160,9 +160,10 @@ impl Server {
     /// Adds the server's name to an error, because the server is one of several.
     pub(super) fn name_in(&self, error: &Error) -> Error {
         let (name, text) = (self.to_string(), error.message());
-        match text.contains(&name) {
-            true => error.clone(),
-            false => Error::new(error.status(), format!("{name}: {text}")).caused_by(error.cause()),
+        if text.contains(&name) {
+            error.clone()
+        } else {
+            Error::new(error.status(), format!("{name}: {text}")).caused_by(error.cause())
         }
     }
 
@@ -195,9 +196,11 @@ impl Server {
             (Kind::Master(_), _) => Some("rediss-sentinel"),
             (Kind::Node(..), _) => Some("rediss-cluster"),
         };
-        match scheme.filter(|_| self.access.options.tls.is_none()) {
-            Some(scheme) => format!("; perhaps it expects TLS ({scheme}://), or it is {PROXY}"),
-            None => format!("; perhaps it is {PROXY}"),
+        match scheme {
+            Some(scheme) if self.access.options.tls.is_none() => {
+                format!("; perhaps it expects TLS ({scheme}://), or it is {PROXY}")
+            }
+            _ => format!("; perhaps it is {PROXY}"),
         }
     }
 }

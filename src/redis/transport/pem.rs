@@ -50,9 +50,10 @@ pub(super) fn directory(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     for text in files_in(path).filter_map(|file| text_of("certificate", &file).ok()) {
         found.extend(CertificateDer::pem_slice_iter(text.as_bytes()).map_while(|item| item.ok()));
     }
-    match found.is_empty() {
-        true => Err(unreadable("directory of certificates", path, &"it has none in PEM format")),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(unreadable("directory of certificates", path, &"it has none in PEM format"))
+    } else {
+        Ok(found)
     }
 }
 

@@ -82,7 +82,9 @@ impl Stream {
                 .then(|| Keepalive { patience: Cell::default(), chosen: options.keepalive }),
             layer: tls.map_or(Layer::Plain, |tls| Layer::Tls(Box::new(tls))),
         };
-        options.keepalive.iter().for_each(|patience| stream.tune(*patience));
+        if let Some(patience) = &options.keepalive {
+            stream.tune(*patience);
+        }
         Ok(stream)
     }
 

@@ -93,17 +93,16 @@ impl Loaded {
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::new(Status::Internal, format!("no TLS: {error}")))?;
-        let verifier = match options.unverified {
-            true => None,
-            false => {
-                let roots = Arc::new(roots(options.ca_file.as_deref())?);
-                let built = WebPkiServerVerifier::builder_with_provider(roots, provider.clone());
-                Some(
-                    built.build().map_err(|error| {
-                        Error::new(Status::Internal, format!("no TLS: {error}"))
-                    })?,
-                )
-            }
+        let verifier = if options.unverified {
+            None
+        } else {
+            let roots = Arc::new(roots(options.ca_file.as_deref())?);
+            let built = WebPkiServerVerifier::builder_with_provider(roots, provider.clone());
+            Some(
+                built
+                    .build()
+                    .map_err(|error| Error::new(Status::Internal, format!("no TLS: {error}")))?,
+            )
         };
         let judge: Arc<dyn ServerCertVerifier> = match &verifier {
             Some(verifier) => verifier.clone(),

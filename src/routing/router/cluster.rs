@@ -198,7 +198,8 @@ impl ClusterRoutes {
         self.suspects.retain(|(_, since)| now < *since + SUSPECT_FOR);
         let next_at =
             self.refresh_began.map_or(now, |began| (began + SPACING).clamp(now, now + SPACING));
-        (self.refreshes, self.refresh_began) = (self.refreshes + 1, Some(next_at));
+        self.refreshes += 1;
+        self.refresh_began = Some(next_at);
         let mut unasked = VecDeque::from(self.candidates());
         // Ask the targets of redirects first, because a new master knows of its slots before the other nodes do.
         for redirect in self.redirects.values().filter(|redirect| self.awaits_map(redirect)) {
@@ -242,7 +243,8 @@ impl ClusterRoutes {
             return Some(NodeStep::Wait(refresh.next_at));
         }
         let node = refresh.unasked.pop_front()?;
-        (refresh.unanswered, refresh.next_at) = (refresh.unanswered + 1, now + ASK_ANOTHER);
+        refresh.unanswered += 1;
+        refresh.next_at = now + ASK_ANOTHER;
         self.suspect(&node, now);
         Some(NodeStep::Ask(NodeQuestion { node, refresh: self.refreshes, asked: now }))
     }
@@ -266,12 +268,14 @@ impl ClusterRoutes {
             Ok(ranges) => {
                 let seed = self.seeds.iter().position(|seed| *seed == question.node);
                 self.seeds.rotate_left(seed.unwrap_or(0));
-                (self.map, self.map_asked, self.failure) =
-                    (SlotMap(ranges), Some(question.asked), None);
+                self.map = SlotMap(ranges);
+                self.map_asked = Some(question.asked);
+                self.failure = None;
                 self.doubted.clear();
             }
             Err(error) => {
-                (refresh.unanswered, refresh.next_at) = (refresh.unanswered - 1, now);
+                refresh.unanswered -= 1;
+                refresh.next_at = now;
                 // Keep an earlier error that is lasting, such as a refused login. That tells the user more than a node that
                 // cannot be reached.
                 let error = refresh

@@ -59,7 +59,10 @@ impl Outages {
         let (outages, error) = (&mut self.recent, error.clone());
         outages.retain(|outage| now < outage.failed + MEMORY);
         match outages.iter_mut().find(|outage| outage.address == *address) {
-            Some(outage) => (outage.error, outage.failed) = (error, now),
+            Some(outage) => {
+                outage.error = error;
+                outage.failed = now;
+            }
             None => outages.push(Outage {
                 address: address.clone(),
                 error,
@@ -90,7 +93,8 @@ impl Outages {
             return Ok(());
         }
         if outage.window + WINDOW <= now {
-            (outage.window, outage.tries) = (now, 0);
+            outage.window = now;
+            outage.tries = 0;
         }
         if outage.tries == TRIES {
             return Err(outage.error.clone());

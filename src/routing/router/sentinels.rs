@@ -267,7 +267,9 @@ impl SentinelRoutes {
     }
 
     fn follow(&mut self, index: usize, report: &MasterReport, now: Instant) {
-        (self.followed, self.epoch, self.searched) = (index, report.epoch, Some(now));
+        self.followed = index;
+        self.epoch = report.epoch;
+        self.searched = Some(now);
         self.failure = None;
         self.unresolved += 1;
     }
@@ -318,8 +320,10 @@ impl SentinelRoutes {
             }
             _ => unreachable(format!("the sentinels know no master {name:?}")),
         };
-        (outcome.has_failed, outcome.cut_off) = (true, is_cut_off.then(|| error.clone()));
-        (self.failure, self.searched) = (Some(error), Some(now));
+        outcome.has_failed = true;
+        outcome.cut_off = is_cut_off.then(|| error.clone());
+        self.failure = Some(error);
+        self.searched = Some(now);
         self.is_cut_off = is_cut_off;
     }
 
@@ -463,7 +467,7 @@ impl SentinelRoutes {
 
     /// Like [`quorum`](Self::quorum), but `None` unless this address belongs to the master.
     pub(crate) fn quorum_at(&self, address: &Address, now: Instant) -> Option<Quorum> {
-        self.quorum(now).filter(|_| self.leads_to_master(address))
+        if self.leads_to_master(address) { self.quorum(now) } else { None }
     }
 
     pub(super) fn is_vouched_for(&self, now: Instant) -> bool {

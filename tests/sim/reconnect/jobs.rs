@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use portalock::protocol::{HolderId, Mode, Mutant, Names};
 use portalock::simulation::{
-    Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, Orphan, OwnTime, Release,
-    RequestEvent, Settings, Storage,
+    Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, Orphan, OwnTime, PeriodRemoval,
+    Release, RequestEvent, Settings, Storage,
 };
 use portalock::{LockOptions, Status, Wait};
 
@@ -222,7 +222,9 @@ impl World {
         self.trace(|| format!("actor {actor} gives the period of hold {hold} back"));
         self.judge.periods.is_unused(hold, self.now);
         let removal = self.change(actor, |machine, now| machine.give_period_back(None, now));
-        self.perform(actor, removal.flatten());
+        let action =
+            if let PeriodRemoval::ByAction(action) = removal { Some(*action) } else { None };
+        self.perform(actor, action);
         self.release(actor, Way::Abandon);
     }
 

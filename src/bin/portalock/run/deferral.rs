@@ -34,7 +34,9 @@ pub fn report_to(outbox: Outbox) {
 pub fn hear(left: Duration) {
     let mut heard = heard();
     let now = Instant::now();
-    (heard.at, heard.ends, heard.is_new) = (Some(now), now.checked_add(left), true);
+    heard.at = Some(now);
+    heard.ends = now.checked_add(left);
+    heard.is_new = true;
     if let Some(outbox) = &heard.outbox {
         outbox.send(News::Paused);
     }
@@ -59,5 +61,5 @@ pub fn left() -> Option<Duration> {
 /// What is left of the pause, but only at the first call after its report, so that the user is told once.
 pub fn take_new() -> Option<Duration> {
     let is_new = std::mem::take(&mut heard().is_new);
-    left().filter(|_| is_new)
+    if is_new { left() } else { None }
 }

@@ -176,12 +176,12 @@ impl<'a> Job<'a> {
                 self.processes.signal_all(Signal::TERM);
             }
             Some(notice) => self.signal_where(Signal::TERM, |one, own| {
-                let has_it = match self.is_from_terminal(notice) {
-                    true if notice.signal == Signal::INT && !self.signal_command_only => {
-                        one.session == own.session
-                    }
-                    true => one.shares_group_with(own),
-                    false => is_for_all(notice.signal) || one.is_in(self.processes.group),
+                let has_it = if !self.is_from_terminal(notice) {
+                    is_for_all(notice.signal) || one.is_in(self.processes.group)
+                } else if notice.signal == Signal::INT && !self.signal_command_only {
+                    one.session == own.session
+                } else {
+                    one.shares_group_with(own)
                 };
                 !has_it || one.ignores(notice.signal)
             }),
@@ -199,7 +199,9 @@ impl<'a> Job<'a> {
     fn signal_where(&self, signal: Signal, is_meant: impl Fn(&Process, &Process) -> bool) {
         let Some(own) = Process::find(getpid()) else { return };
         let all = self.processes.tree.without_inner_runs();
-        all.iter().filter(|one| is_meant(one, &own)).for_each(|one| one.signal(signal));
+        for one in all.iter().filter(|one| is_meant(one, &own)) {
+            one.signal(signal);
+        }
     }
 }
 
@@ -215,7 +217,9 @@ fn kill_adopted(guard: &Guard) {
     while orphans::reap()
         && let left @ [_, ..] = &guard.adopted.all()[..]
     {
-        left.iter().for_each(|one| one.signal(Signal::KILL));
+        for one in left {
+            one.signal(Signal::KILL);
+        }
         std::thread::sleep(LOOK_EVERY);
     }
 }

@@ -112,7 +112,8 @@ impl<'a> Live<'a> {
     /// Erases the line for good, and ends the probes.
     pub fn end(&mut self) {
         self.erase();
-        (self.status_line, self.prober) = (None, None);
+        self.status_line = None;
+        self.prober = None;
     }
 }
 

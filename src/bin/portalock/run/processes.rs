@@ -50,7 +50,9 @@ impl Processes {
             if signal == Signal::CONT { self.tree.all() } else { self.tree.without_inner_runs() };
         self.signal_command(signal);
         let lacks_it = |one: &&Process| Some(one.pid) != self.command && !one.is_in(self.group);
-        all.iter().filter(lacks_it).for_each(|one| one.signal(signal));
+        for one in all.iter().filter(lacks_it) {
+            one.signal(signal);
+        }
     }
 
     /// Kills all processes. One that starts meanwhile may be missed, so repeat this until none is left.
@@ -62,8 +64,12 @@ impl Processes {
         // Then kill them, children first. If a parent died first, its child's process group could become orphaned, and the
         // system sends SIGCONT to such a group.
         let all = self.tree.all();
-        all.iter().for_each(|one| one.signal(Signal::STOP));
-        all.iter().rev().for_each(|one| one.signal(Signal::KILL));
+        for one in &all {
+            one.signal(Signal::STOP);
+        }
+        for one in all.iter().rev() {
+            one.signal(Signal::KILL);
+        }
         self.signal_command(Signal::KILL);
     }
 }

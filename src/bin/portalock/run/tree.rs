@@ -150,9 +150,8 @@ impl Tree {
 }
 
 fn every_process() -> impl Iterator<Item = Process> {
-    let entries =
-        std::fs::read_dir("/proc").into_iter().filter(|_| is_usable()).flatten().flatten();
-    entries.filter_map(|entry| {
+    let entries = if is_usable() { std::fs::read_dir("/proc").ok() } else { None };
+    entries.into_iter().flatten().flatten().filter_map(|entry| {
         Process::read(Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?)
     })
 }

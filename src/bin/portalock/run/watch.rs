@@ -165,7 +165,9 @@ impl<'a> Watch<'a> {
             OnLost::Ignore => false,
         };
         self.job.guard.socket.order(Order::RunUntil(needs_lock.then(|| self.deadline.limit())));
-        if let Some(notice) = self.resume.take_if(|_| is_certain || !needs_lock) {
+        if (is_certain || !needs_lock)
+            && let Some(notice) = self.resume.take()
+        {
             self.job.pass_on(notice);
         }
         (needs_lock && !self.lost).then(|| self.deadline.next_look())

@@ -48,7 +48,8 @@ impl Membership {
 
     pub(super) fn note(&mut self, suspect: Suspect, limit: Duration, commands: &mut Commands) {
         let reaping = self.reaping();
-        if let Some(id) = suspect.id().filter(|_| reaping.with_same_keys.contains(&suspect.client))
+        if let Some(id) = suspect.id()
+            && reaping.with_same_keys.contains(&suspect.client)
         {
             reaping.noted.push_back(suspect);
             commands.note(&self.owner.names, id, limit);
@@ -56,7 +57,8 @@ impl Membership {
     }
 
     pub(super) fn noted(&mut self, is_old: bool) -> Option<Input> {
-        self.reaping().noted.pop_front().filter(|_| is_old).map(Input::LongSilent)
+        let suspect = self.reaping().noted.pop_front()?;
+        is_old.then_some(Input::LongSilent(suspect))
     }
 
     /// Handles the message that a waiter has stored a note about this connection's silence: removes that note. Returns `false`
@@ -98,7 +100,7 @@ impl Membership {
             self.report_refusal(rule::KILL, words);
         }
         let suspect = self.reaping().killed.pop_front();
-        let Some(suspect) = suspect.filter(|_| matches!(count, Ok(1..))) else {
+        let (Some(suspect), Ok(1..)) = (suspect, count) else {
             return;
         };
         let id = match suspect.known_by {
@@ -139,7 +141,8 @@ impl Membership {
         let on_trial = self.contender.suspects_on_trial();
         let reaping = self.reaping();
         reaping.list = reaping.list.wrapping_add(1);
-        (reaping.search.has_news, reaping.search.relists_since) = (false, None);
+        reaping.search.has_news = false;
+        reaping.search.relists_since = None;
         let (number, found) = (reaping.list, reaping.search.found.clone());
         if !commands.can_list_by_id() {
             self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
@@ -397,7 +400,8 @@ impl Membership {
             });
             // A client may count only so many channels a second, and has used that up. So check only the shared connections that
             // recent searches found as members. Mark the full list as unread (number 0), to check the rest when the limit allows.
-            (search.refused_sweep, search.cached_list) = (Some(revision), 0);
+            search.refused_sweep = Some(revision);
+            search.cached_list = 0;
         }
         self.count_presence(&list, commands);
         self.reaping().counts.push_back(Presence::Found(list));
@@ -405,7 +409,9 @@ impl Membership {
 
     pub(super) fn found(&mut self, list: Vec<Listed>) {
         self.with_list_cache(|list_cache| {
-            list.iter().for_each(|one| list_cache.sweeps.note_find(one.suspect))
+            for one in &list {
+                list_cache.sweeps.note_find(one.suspect);
+            }
         });
         let uses_ids = !self.lacks_ids();
         let search = &mut self.reaping.get_or_insert_default().search;
@@ -414,7 +420,9 @@ impl Membership {
                 || uses_ids && self.clients.values().any(|client| *client == one.suspect.client)
         };
         if !list.iter().all(is_known) {
-            (search.has_news, search.gap, search.next_demand) = (true, None, None);
+            search.has_news = true;
+            search.gap = None;
+            search.next_demand = None;
         }
         search.found = list;
     }
@@ -435,7 +443,8 @@ impl Membership {
         search.found.retain(|one| list.contains(one));
         // Only the suspects are taken from this full list. Forget that it was read, so that the next scan can still find the
         // other members in it.
-        (search.relists_since, search.cached_list) = (None, 0);
+        search.relists_since = None;
+        search.cached_list = 0;
         let suspects = self.contender.suspects_on_trial().unwrap_or_default();
         list.retain(|one| suspects.contains(&one.suspect));
         self.confirm(number, list, commands);

@@ -137,7 +137,9 @@ impl Composite {
         let cores = inner.parts.granted();
         let period = self.handle.options.hold_at_least;
         if !period.is_zero() {
-            cores.iter().for_each(|core| _ = core.begin_period(period, true));
+            for core in &cores {
+                core.begin_period(period, true);
+            }
         }
         let (limit, granted_at) = (self.handle.options.hold_at_most, uptime());
         if !limit.is_zero() {
@@ -295,7 +297,9 @@ impl Lockable for Composite {
 
     fn report_parts_to(&self, lingering: &Arc<LingeringLocks>) {
         let parts = &mut lock(&self.inner).parts;
-        parts.cores().for_each(|core| lingering.add(core));
+        for core in parts.cores() {
+            lingering.add(core);
+        }
         parts.lingering = Arc::downgrade(lingering);
     }
 
@@ -313,8 +317,14 @@ impl Lockable for Composite {
             Some(hold) => hold == self.handle.latest_hold(),
             None => matches!(inner.state, State::Held | State::Lost(_)),
         };
-        let granted = inner.granted.iter().filter(|_| is_meant);
-        granted.filter(|(core, hold)| core.remove_period(Some(*hold))).count() > 0
+        if !is_meant {
+            return false;
+        }
+        let mut had_period = false;
+        for (core, hold) in &inner.granted {
+            had_period |= core.remove_period(Some(*hold));
+        }
+        had_period
     }
 
     /// Releases all parts, and only then waits for the server.

@@ -64,8 +64,8 @@ impl Plan {
             let (names, mut options) = part(number)?;
             // A part must not begin the period of `hold_at_least` when it is granted. The composite begins them all once it is
             // granted as a whole. Otherwise a failed acquire would leave periods on some parts, and these would keep others out.
-            (options.expects_periods, options.hold_at_least) =
-                (options.has_periods(), Duration::ZERO);
+            options.expects_periods = options.has_periods();
+            options.hold_at_least = Duration::ZERO;
             // A part gets no `hold_at_most` either. The composite starts that limit once it has all its parts. Otherwise the wait
             // for later parts would use up the time of the earlier ones.
             options.hold_at_most = Duration::ZERO;

@@ -127,7 +127,9 @@ impl Guarding<'_> {
                     if let Some(until) = latest.take() {
                         self.set_limit(until);
                     }
-                    signals.pending().for_each(|notice| self.pass_up(notice));
+                    for notice in signals.pending() {
+                        self.pass_up(notice);
+                    }
                     self.collect();
                     let next = [self.stop_if_due(), self.wake_portalock()];
                     signals.wait(&[self.socket.as_fd()], next.into_iter().flatten().min());
@@ -144,11 +146,9 @@ impl Guarding<'_> {
                 return stopped.extend(self.job.tree.stop());
             }
             // Continue children before their parents, so that no parent finds its child stopped.
-            stopped
-                .iter()
-                .rev()
-                .filter(|one| one.exists())
-                .for_each(|one| one.signal(Signal::CONT));
+            for one in stopped.iter().rev().filter(|one| one.exists()) {
+                one.signal(Signal::CONT);
+            }
         }
         self.limit = RunLimit::Until(until);
     }
@@ -201,7 +201,8 @@ impl Guarding<'_> {
         if status.continued() {
             self.command = CommandState::Running;
         } else if !status.stopped() {
-            (self.command, self.job.command) = (CommandState::Ended, None);
+            self.command = CommandState::Ended;
+            self.job.command = None;
             self.socket.report(Report::Ended(status.as_raw()));
         } else if matches!(self.limit, RunLimit::Until(_)) {
             self.command = CommandState::Stopped;

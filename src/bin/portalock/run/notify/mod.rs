@@ -81,7 +81,9 @@ impl Manager {
 
     /// Shows that the job starts, and passes on its messages until [`finish`](Self::finish).
     pub fn start_job(&self, arguments: &Run) {
-        self.socket.iter().for_each(|socket| socket.send(&message(&status("holds", arguments))));
+        if let Some(socket) = &self.socket {
+            socket.send(&message(&status("holds", arguments)));
+        }
         #[cfg(all(target_os = "linux", not(like_macos)))]
         if let Some(relay) = &self.relay {
             let has_period = arguments.period().is_some();
@@ -92,7 +94,9 @@ impl Manager {
     /// Passes on the last messages of the job.
     pub fn finish(&self) {
         #[cfg(all(target_os = "linux", not(like_macos)))]
-        self.relay.iter().for_each(relay::Relay::finish);
+        if let Some(relay) = &self.relay {
+            relay.finish();
+        }
     }
 }
 
@@ -103,7 +107,10 @@ impl Standby {
     /// Confirms a reload (SIGHUP) while no job runs that could do so. With `Type=notify-reload` the manager waits for these two
     /// messages.
     pub fn confirm_reload(&self) {
-        let Some((socket, ..)) = self.0.as_ref().filter(|_| service::is_ready()) else { return };
+        let Some((socket, ..)) = &self.0 else { return };
+        if !service::is_ready() {
+            return;
+        }
         let now = Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default();
         socket.send(&format!("RELOADING=1\nMONOTONIC_USEC={}\n", now.as_micros()));
         socket.send("READY=1\n");

@@ -140,7 +140,9 @@ impl Message {
         };
         let lines: Vec<_> =
             self.text.split_inclusive(|byte| *byte == b'\n').filter(is_true).collect();
-        lines.iter().for_each(|line| service::note(line.trim_ascii_end()));
+        for line in &lines {
+            service::note(line.trim_ascii_end());
+        }
         self.text = lines.concat();
     }
 
