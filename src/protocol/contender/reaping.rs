@@ -375,6 +375,15 @@ impl Contender {
         }
     }
 
+    /// Tells whether a ping has to say that its sender leaves soon, so that others do not rely on it. A holder gives way to no
+    /// such writer, and other readers do not leave their reap scan to such a reader.
+    pub fn pings_briefly(&self, now: Time) -> bool {
+        match self.wants {
+            Mode::Exclusive => self.is_visiting() || !self.is_patient_writer(),
+            Mode::Shared => self.is_scanning() && self.is_brief(now),
+        }
+    }
+
     /// Tells whether the acquire gives up before its running reap scan, or else one that begins `now`, could reap a member.
     pub fn is_brief(&self, now: Time) -> bool {
         let since = self.reap_scan().and_then(|scan| scan.since).unwrap_or(now);
