@@ -18,8 +18,9 @@ use crate::redis::resp::{Answer, Commands, Frame, Reason};
 use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn_when_possible;
 
-/// The time between two tries.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The time between two tries. It doubles while they fail, to spare a server that is down. The longest one is that of an acquire,
+/// so a removal reaches a server that is back about as soon as the waiters do.
+const PAUSE: Backoff = Backoff::from_millis(50, 250);
 
 /// The time limit for one try. It doubles after each failure, up to the second value, for servers that are far away.
 const PATIENCE: Backoff = Backoff::from_millis(250, 2_000);
@@ -105,6 +106,7 @@ impl Orphans {
     }
 
     fn run(&self, at: usize) {
+        let mut pause = PAUSE;
         while let Some((batch, patience)) = self.next_batch(at) {
             let outcomes = self.remove(&batch, patience);
             let mut later = Vec::new();
@@ -124,12 +126,14 @@ impl Orphans {
                 }
                 (removal.done)(&removal.entry, outcome);
             }
-            if !later.is_empty() {
+            if later.is_empty() {
+                pause = PAUSE;
+            } else {
                 if let Some(queue) = &mut lock(&self.queues)[at] {
                     queue.patience.advance();
                     queue.waiting.extend(later);
                 }
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(pause.advance());
             }
         }
     }
