@@ -13,8 +13,8 @@ use crate::agenda::{Event, MS, Moment, SECOND, micros};
 use crate::driver::{Driver, Progress};
 use crate::host::{Actor, Doing};
 use crate::judge::Begun;
-use crate::net::Plug;
 use crate::setup::{Role, WAKE, is_about_time};
+use crate::socket::Plug;
 use crate::world::World;
 
 /// The most unused connections of a process.
@@ -163,7 +163,7 @@ impl World {
         };
         (me.attempt, me.line) = (join.attempt, line);
         for conn in place.conns.clone() {
-            self.conns[conn].patience = micros(patience);
+            self.network[conn].patience = micros(patience);
         }
         let conn = place.conn;
         self.judge.attempted(actor, join.id, conn, self.now);

@@ -6,7 +6,7 @@ use portalock::protocol::Mutant;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::dice::Dice;
 use crate::faults::Fault;
-use crate::net::Buffers;
+use crate::network::Buffers;
 use crate::scenarios::session;
 use crate::setup::{Role, Setup};
 use crate::world::World;

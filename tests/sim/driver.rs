@@ -8,7 +8,7 @@ use portalock::simulation::{
     Action, AttemptId, Call, CallResult, Input, Job, Join, Machine, Notice, Now, Session,
 };
 
-use crate::net::Plug;
+use crate::socket::Plug;
 
 pub enum Progress {
     /// The job goes on when its machine has news, or at this time.
@@ -102,6 +102,11 @@ pub trait Driver {
         }
         Input::Called(result)
     }
+}
+
+/// Whether a session has something to do, in a world that asks at each step of its time.
+pub fn is_due(session: &Session<Plug>, is_readable: bool, now: Instant) -> bool {
+    is_readable || !session.is_logged_in() || session.next_timer().is_some_and(|at| at <= now)
 }
 
 /// Stands in for a connection that has ended, and that its world has dropped while a lock object still refers to it.

@@ -4,8 +4,9 @@ use portalock::protocol::ReplyTo;
 
 use crate::agenda::{Event, MS, Moment};
 use crate::host::Doing;
-use crate::net::{DOWN, End, Packet, UP};
+use crate::network::{DOWN, Packet, UP};
 use crate::refusals::Refused;
+use crate::socket::End;
 use crate::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,7 +101,7 @@ impl World {
     fn bring(&mut self, fault: Fault, host: usize, span: Moment) -> bool {
         match fault {
             Fault::Pause | Fault::Crash | Fault::Vanish | Fault::Partition | Fault::Crawl => {
-                if !self.hosts[host].is_well() {
+                if !self.is_well(host) {
                     return false;
                 }
                 self.trace(|| format!("FAULT  {fault:?} of host {host}, {} ms", span / MS));
@@ -139,7 +140,7 @@ impl World {
                 self.relieve_in(span, Relief::Reboot(host));
             }
             Fault::Partition => {
-                self.hosts[host].cut = self.dice.pick(&WAYS);
+                self.network.cut(host, self.dice.pick(&WAYS), Moment::MAX);
                 self.hosts[host].cut_since = self.now;
                 self.relieve_in(span, Relief::Heal(host));
                 self.system_gives_up(host);
@@ -164,14 +165,15 @@ impl World {
 
     fn block(&mut self, conn: usize, ways: [bool; 2], span: Moment) {
         self.trace(|| format!("FAULT  Block {ways:?} of connection {conn}, {} ms", span / MS));
-        let (until, its) = (self.now + span, &mut self.conns[conn]);
-        let lanes = [(&mut its.up, Event::Up(conn)), (&mut its.down, Event::Down(conn))];
-        for ((lane, arrival), _) in lanes.into_iter().zip(ways).filter(|(_, blocked)| *blocked) {
-            lane.blocked_until = lane.blocked_until.max(until);
-            self.agenda.put(until, arrival);
+        let (until, host) = (self.now + span, self.network[conn].host);
+        for (way, arrival) in [(UP, Event::Up(conn)), (DOWN, Event::Down(conn))] {
+            if ways[way] {
+                self.network[conn].block(way, until);
+                self.agenda.put(until, arrival);
+            }
         }
-        self.hosts[its.host].well_since = self.hosts[its.host].well_since.max(until);
-        self.judge.trouble(Some(its.host), self.now, until);
+        self.hosts[host].well_since = self.hosts[host].well_since.max(until);
+        self.judge.trouble(Some(host), self.now, until);
     }
 
     /// Holds up a `CLIENT KILL`. A failure at a random time would hardly ever hit one.
@@ -187,15 +189,15 @@ impl World {
     fn system_gives_up(&mut self, host: usize) {
         let since = self.now;
         for conn in self.conns_of(host) {
-            let patience = self.conns[conn].patience;
+            let patience = self.network[conn].patience;
             let at = since + patience + self.dice.below(patience / 2);
             self.agenda.put(at, Event::GiveUp { conn, since });
         }
     }
 
     pub fn give_up(&mut self, conn: usize, since: Moment) {
-        let host = &self.hosts[self.conns[conn].host];
-        if host.is_cut() && host.cut_since == since {
+        let host = self.network[conn].host;
+        if self.is_cut(host) && self.hosts[host].cut_since == since {
             self.end_for_client(conn, End::TimedOut);
         }
     }
@@ -203,9 +205,9 @@ impl World {
     fn crash(&mut self, host: usize, vanishes: bool) {
         for conn in self.conns_of(host) {
             if vanishes {
-                let kept = self.dice.index(self.conns[conn].up.len() + 1);
-                self.conns[conn].up.truncate(kept);
-                self.conns[conn].finished = true;
+                let kept = self.dice.index(self.network[conn].up.len() + 1);
+                self.network[conn].up.truncate(kept);
+                self.network[conn].finished = true;
             } else {
                 self.finish(conn);
             }
@@ -231,11 +233,11 @@ impl World {
             return false;
         }
         let conn = self.dice.pick(&clients);
-        let host = self.conns[conn].host;
+        let host = self.network[conn].host;
         self.trace(|| format!("FAULT  {fault:?} of connection {conn} of host {host}"));
         self.judge.trouble(Some(host), self.now, self.now);
         if fault == Fault::Reset {
-            self.conns[conn].finished = true;
+            self.network[conn].finished = true;
             self.end_for_client(conn, End::Reset);
             self.sever(conn, None);
         } else {
@@ -310,10 +312,10 @@ impl World {
                 self.start_actors(host);
             }
             Relief::Heal(host) => {
-                self.hosts[host].cut = [false; 2];
+                self.network.heal(host);
                 self.is_well_again(host);
-                for conn in 0..self.conns.len() {
-                    if self.conns[conn].host == host {
+                for conn in 0..self.network.next_id() {
+                    if self.network[conn].host == host {
                         let late = self.latency(host, UP).max(self.latency(host, DOWN));
                         self.agenda.put(self.now + late, Event::Up(conn));
                         self.agenda.put(self.now + late, Event::Down(conn));

@@ -9,7 +9,7 @@ use portalock::simulation::{AttemptId, ClientListCache, HoldStatus, Job, Machine
 
 use crate::agenda::{Event, Moment};
 use crate::clock::Clock;
-use crate::net::Plug;
+use crate::socket::Plug;
 
 /// A machine with one process. The process may be started again.
 #[derive(Default)]
@@ -25,8 +25,7 @@ pub struct Host {
     pub resumed_at: Moment,
     /// The time for which the process has been paused in all.
     pub paused_for: Moment,
-    /// Whether the packets from this host, and to it, are lost.
-    pub cut: [bool; 2],
+    /// When the network last cut it off.
     pub cut_since: Moment,
     /// The additional time for each packet from this host, and to it, if the connection is slow.
     /// Then packets also come in small pieces.
@@ -46,16 +45,6 @@ pub struct Host {
     pub skew: Moment,
     /// The end of the host's latest failure.
     pub well_since: Moment,
-}
-
-impl Host {
-    pub fn is_cut(&self) -> bool {
-        self.cut != [false; 2]
-    }
-
-    pub fn is_well(&self) -> bool {
-        self.alive && self.paused.is_none() && !self.is_cut() && self.crawls.is_none()
-    }
 }
 
 /// A connection, as the process sees it.

@@ -18,11 +18,11 @@ const LOCKS: usize = 8;
 impl World {
     /// Checks that a process sends about one full list a second. Two may follow each other, and one may be held up.
     pub fn was_listed(&mut self, conn: usize) {
-        if self.conns[conn].line == NO_LINE {
+        if self.network[conn].line == NO_LINE {
             return;
         }
         self.stats.full_lists += 1;
-        let host = self.conns[conn].host;
+        let host = self.network[conn].host;
         let lists = &mut self.hosts[host].full_lists;
         lists.push(self.now);
         if lists.iter().rev().take_while(|at| self.now - **at < 2 * SECOND).count() > 5 {

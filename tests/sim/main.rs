@@ -6,7 +6,7 @@
 //! * [`agenda`]: the next events. [`clock`]: the time of one machine.
 //! * [`node`], [`keys`], [`resp`]: the Redis node, which reads and writes bytes.
 //! * [`scripts`], [`lua`]: its scripts, in Rust and in Lua.
-//! * [`net`], [`traffic`]: the packets.
+//! * [`network`], [`socket`]: the connections of all worlds, and their failures. [`traffic`]: their packets as events.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the checks.
 //! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`overload`], [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`]: many runs.
@@ -34,7 +34,7 @@ mod judge;
 mod keys;
 mod lists;
 mod lua;
-mod net;
+mod network;
 mod node;
 mod operator;
 mod order;
@@ -50,6 +50,7 @@ mod scenarios;
 mod scripts;
 mod setup;
 mod sharing;
+mod socket;
 mod traffic;
 mod verdicts;
 mod world;

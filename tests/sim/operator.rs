@@ -10,9 +10,9 @@ use portalock::{Shape, State};
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
 use crate::dice::Dice;
-use crate::net::Plug;
 use crate::scenarios::{self, HELD, session, silent_holder};
 use crate::setup::{Expected, Setup};
+use crate::socket::Plug;
 use crate::world::World;
 
 /// The line of an operator's connections. No session serves them.
@@ -33,10 +33,10 @@ impl Surroundings for Visit<'_> {
         let Self { world, conns } = self;
         for conn in conns.clone() {
             world.pump_socket(conn, false);
-            world.conns[conn].socket.borrow_mut().room = world.setup.buffers.send;
+            world.network[conn].socket.borrow_mut().room = world.setup.buffers.send;
         }
         let news = |world: &World| {
-            let sockets = world.conns[conns.clone()].iter().map(|conn| conn.socket.borrow());
+            let sockets = conns.clone().map(|conn| world.network[conn].socket.borrow());
             sockets
                 .map(|socket| u8::from(socket.connected) + u8::from(socket.is_readable()))
                 .sum::<u8>()
@@ -65,10 +65,10 @@ impl World {
     }
 
     fn operate<T>(&mut self, timeout: Moment, ask: impl FnOnce(Operator<Plug>, u128) -> T) -> T {
-        let (host, first) = (self.hosts.len() - 1, self.conns.len());
+        let (host, first) = (self.hosts.len() - 1, self.network.next_id());
         let plugs =
             (self.plug(host, NO_LINE), self.setup.is_resp2.then(|| self.plug(host, NO_LINE)));
-        let (conns, id) = (first..self.conns.len(), 1 << 127 | u128::from(self.dice.word()));
+        let (conns, id) = (first..self.network.next_id(), 1 << 127 | u128::from(self.dice.word()));
         let result = ask(
             Operator::new(plugs, &mut Visit { world: self, conns: conns.clone() }, span(timeout)),
             id,

@@ -37,8 +37,8 @@ impl Belief {
 impl World {
     pub fn begin_belief(&mut self, actor: usize, hold: Hold) {
         let HoldTimeouts::Session { grace, .. } = self.setup.timeouts(actor) else { return };
-        let host = &self.hosts[self.conns[hold.conn].host];
-        let line = host.lines[self.conns[hold.conn].line].as_ref().expect("a holder has a line");
+        let host = &self.hosts[self.network[hold.conn].host];
+        let line = host.lines[self.network[hold.conn].line].as_ref().expect("a holder has a line");
         let (conns, grace) = (line.conns.clone(), host.clock.true_span(grace));
         let checked_leaves = self.node.leaves_of(hold.conn);
         let belief =
@@ -83,7 +83,7 @@ impl World {
     }
 
     fn is_severed(&self, belief: &Belief) -> bool {
-        self.conns[belief.conns.clone()].iter().any(|conn| conn.severed)
+        belief.conns.clone().any(|conn| self.network[conn].severed)
     }
 
     /// A belief must not begin or come back after the subscription has ended.

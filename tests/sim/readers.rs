@@ -6,7 +6,7 @@ use portalock::protocol::Mutant;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dice::Dice;
 use crate::faults::Fault;
-use crate::net::Buffers;
+use crate::network::Buffers;
 use crate::scenarios::{HELD, session, silent_holder};
 use crate::setup::{Expected, Setup};
 use crate::world::{Outcome, World};

@@ -12,7 +12,7 @@ use crate::agenda::{MS, Moment, SECOND, micros, span};
 use crate::arrivals::Pace;
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
-use crate::net::Buffers;
+use crate::network::Buffers;
 use crate::node::{Echoes, Lists};
 
 /// The time that the first ping waits for its answers, as in `src/lock/state/settings.rs`.

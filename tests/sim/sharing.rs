@@ -9,7 +9,7 @@ use portalock::protocol::Mutant;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
-use crate::net::Buffers;
+use crate::network::Buffers;
 use crate::order::CommandOrder;
 use crate::runs::setting;
 use crate::scenarios::session;
@@ -132,7 +132,7 @@ fn advance(
 
 fn must_have_holds(world: &World, host: usize, count: usize) -> Result<(), String> {
     let held =
-        world.judge.holds.values().filter(|hold| world.conns[hold.conn].host == host).count();
+        world.judge.holds.values().filter(|hold| world.network[hold.conn].host == host).count();
     if held != count {
         return Err(format!("at {} ms: host {host} holds {held} locks of {count}", world.now / MS));
     }

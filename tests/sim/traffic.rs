@@ -1,16 +1,16 @@
-//! The packets, and how each end handles them.
+//! The packets of the network as events, and how each end handles them.
 
 use std::mem::take;
-use std::rc::Rc;
 
 use portalock::protocol::{HoldTimeouts, SharedConnectionId};
 use portalock::simulation::Session;
 
 use crate::agenda::{Event, MS, Moment, SECOND, span};
 use crate::host::Line;
-use crate::net::{Conn, DOWN, End, Packet, Plug, SEGMENT, UP, size};
+use crate::network::{Conn, DOWN, Packet, SEGMENT, UP, size};
 use crate::node::Echoes;
 use crate::setup::WAKE;
+use crate::socket::{End, Plug};
 use crate::world::World;
 
 const URL: &str = "redis://server";
@@ -32,21 +32,21 @@ impl World {
     pub fn conns_of(&self, host: usize) -> Vec<usize> {
         let life = self.hosts[host].life;
         let own = |conn: &usize| {
-            let Conn { host: its, life: its_life, finished, .. } = &self.conns[*conn];
+            let Conn { host: its, life: its_life, finished, .. } = &self.network[*conn];
             *its == host && *its_life == life && !finished
         };
-        (1..self.conns.len()).filter(own).collect()
+        (1..self.network.next_id()).filter(own).collect()
     }
 
     /// Starts a new connection of a process, for locks with these timeouts or for none.
     pub fn dial(&mut self, host: usize, timeouts: Option<HoldTimeouts>) -> usize {
-        let (conn, line) = (self.conns.len(), self.hosts[host].lines.len());
+        let (conn, line) = (self.network.next_id(), self.hosts[host].lines.len());
         let is_resp2 = match self.setup.echoes {
             Echoes::Garbled => self.hosts[host].knows_of_garbling,
             Echoes::Intact | Echoes::Lost => self.setup.is_resp2,
         };
         let plugs = (self.plug(host, line), is_resp2.then(|| self.plug(host, line)));
-        let (opened, conns) = (self.instant(host), conn..self.conns.len());
+        let (opened, conns) = (self.instant(host), conn..self.network.next_id());
         let session = Session::new(
             plugs,
             URL,
@@ -80,9 +80,13 @@ impl World {
     }
 
     pub fn plug(&mut self, host: usize, line: usize) -> Plug {
-        let plug = Plug(Rc::default());
-        self.conns.push(Conn::new(host, self.hosts[host].life, line, plug.0.clone()));
-        self.send_up(self.conns.len() - 1, Packet::Syn);
+        let (conn, at) = (self.network.next_id(), self.transmit(host, UP, &Packet::Syn));
+        let plug = self.network.dial(host, 0, at);
+        self.agenda.put(at, Event::Up(conn));
+        self.network[conn].life = self.hosts[host].life;
+        self.network[conn].line = line;
+        // The socket accepts bytes only after `open_gate`.
+        self.network[conn].socket.borrow_mut().room = 0;
         plug
     }
 
@@ -96,15 +100,15 @@ impl World {
     }
 
     fn send_up(&mut self, conn: usize, packet: Packet) {
-        let at = self.transmit(self.conns[conn].host, UP, &packet);
-        let at = self.conns[conn].up.push(at, packet);
-        self.stats.most_in_flight = self.stats.most_in_flight.max(self.conns[conn].up.bytes());
+        let at = self.transmit(self.network[conn].host, UP, &packet);
+        let at = self.network[conn].up.push(at, packet);
+        self.stats.most_in_flight = self.stats.most_in_flight.max(self.network[conn].up.bytes());
         self.agenda.put(at, Event::Up(conn));
     }
 
     pub fn send_down(&mut self, conn: usize, packet: Packet) {
-        let at = self.transmit(self.conns[conn].host, DOWN, &packet);
-        let at = self.conns[conn].down.push(at, packet);
+        let at = self.transmit(self.network[conn].host, DOWN, &packet);
+        let at = self.network[conn].down.push(at, packet);
         self.agenda.put(at, Event::Down(conn));
     }
 
@@ -126,16 +130,13 @@ impl World {
 
     /// Sends the last packet of the client, unless it is already sent.
     pub fn finish(&mut self, conn: usize) {
-        if !std::mem::replace(&mut self.conns[conn].finished, true) {
+        if !std::mem::replace(&mut self.network[conn].finished, true) {
             self.send_up(conn, Packet::Fin);
         }
     }
 
     pub fn up_arrives(&mut self, conn: usize) {
-        if self.hosts[self.conns[conn].host].cut[UP] {
-            return;
-        }
-        while let Some(packet) = self.conns[conn].up.pop(self.now) {
+        while let Some(packet) = self.network.arrival(conn, UP, self.now) {
             match &mut self.stalled {
                 // The operating system of a stalled server still accepts connections.
                 Some(waiting) if packet != Packet::Syn => waiting.push((conn, packet)),
@@ -146,12 +147,10 @@ impl World {
 
     pub fn reach_server(&mut self, conn: usize, packet: Packet) {
         match packet {
-            Packet::Syn if self.down || self.node.has_no_room_for(conn) => {
-                self.send_down(conn, Packet::Refused)
-            }
             Packet::Syn => {
-                self.node.accept(conn);
-                self.send_down(conn, Packet::Accepted);
+                let is_listening = !self.down && !self.node.has_no_room_for(conn);
+                let answer = self.network[conn].answer_syn(&mut self.node, is_listening);
+                self.send_down(conn, answer);
             }
             Packet::Data(bytes) if self.node.knows(conn) => {
                 self.node.keys.advance(self.server_clock.elapsed(self.now));
@@ -165,7 +164,7 @@ impl World {
 
     /// Ends a connection in the server by a failure.
     pub fn sever(&mut self, conn: usize, last: Option<Packet>) {
-        self.conns[conn].severed = true;
+        self.network[conn].severed = true;
         self.drop_from_server(conn, last);
     }
 
@@ -183,7 +182,7 @@ impl World {
     pub fn flush_node(&mut self) {
         for kill in self.node.take_kills() {
             self.stats.kills += 1;
-            self.conns[kill.whom].reaped = true;
+            self.network[kill.whom].reaped = true;
             self.was_killed(kill.by, kill.whom);
             self.drop_from_server(kill.whom, Some(Packet::Fin));
         }
@@ -198,7 +197,7 @@ impl World {
     /// Sends as many bytes as the client's window has room for.
     fn flush_down(&mut self, conn: usize) {
         let under_way =
-            self.conns[conn].down.bytes() + self.conns[conn].socket.borrow().inbox.len();
+            self.network[conn].down.bytes() + self.network[conn].socket.borrow().inbox.len();
         let Some(out) = self.node.output(conn) else { return };
         let rest =
             out.split_off(out.len().min(self.setup.buffers.receive.saturating_sub(under_way)));
@@ -206,7 +205,7 @@ impl World {
         let too_much = out.len() > self.setup.buffers.output_limit;
         if !bytes.is_empty() {
             self.trace_bytes(conn, "is sent", &bytes);
-            let host = self.conns[conn].host;
+            let host = self.network[conn].host;
             for piece in self.pieces(host, bytes) {
                 self.send_down(conn, Packet::Data(piece));
             }
@@ -215,53 +214,35 @@ impl World {
             self.trace(|| {
                 format!("the server closes connection {conn}, because the client does not read")
             });
-            let host = self.conns[conn].host;
+            let host = self.network[conn].host;
             self.judge.trouble(Some(host), self.now, self.now);
             self.sever(conn, Some(Packet::Fin));
         }
     }
 
     pub fn down_arrives(&mut self, conn: usize) {
-        let host = self.conns[conn].host;
-        if self.hosts[host].cut[DOWN] {
+        let host = self.network[conn].host;
+        if self.network.is_cut_in(DOWN, host, self.now) {
             return;
         }
-        let here = self.hosts[host].life == self.conns[conn].life && self.hosts[host].alive;
-        while let Some(packet) = self.conns[conn].down.pop(self.now) {
-            if here {
-                self.reach_client(conn, packet);
+        let here = self.hosts[host].life == self.network[conn].life && self.hosts[host].alive;
+        while let Some(packet) = self.network.arrival(conn, DOWN, self.now) {
+            if here && self.network[conn].reach_client(packet) {
+                self.wake_line(conn);
             }
         }
         self.flush_down(conn);
     }
 
-    fn reach_client(&mut self, conn: usize, packet: Packet) {
-        let end = match packet {
-            Packet::Accepted => {
-                self.conns[conn].socket.borrow_mut().connected = true;
-                return self.wake_line(conn);
-            }
-            Packet::Data(bytes) => {
-                self.conns[conn].socket.borrow_mut().inbox.extend(bytes);
-                return self.wake_line(conn);
-            }
-            Packet::Refused => End::Refused,
-            Packet::Fin => End::Closed,
-            _ => End::Reset,
-        };
-        self.end_for_client(conn, end);
-    }
-
     pub fn end_for_client(&mut self, conn: usize, end: End) {
-        let first = *self.conns[conn].socket.borrow_mut().ended.get_or_insert(end) == end;
-        if first {
+        if self.network[conn].socket.borrow_mut().end(end) {
             self.wake_line(conn);
         }
     }
 
     /// Wakes the keep-alive thread, as a poll would do. Idle connections are not polled.
     fn wake_line(&mut self, conn: usize) {
-        let Conn { host, life, line, .. } = self.conns[conn];
+        let Conn { host, life, line, .. } = self.network[conn];
         if self.hosts[host].life != life {
             return;
         }
@@ -313,7 +294,7 @@ impl World {
     pub fn open_gate(&mut self, host: usize, line: usize) {
         let little = self.dice.one_in(60).then(|| self.dice.index(200));
         let Some(place) = self.hosts[host].lines.get(line).and_then(Option::as_ref) else { return };
-        for conn in &self.conns[place.conns.clone()] {
+        for conn in place.conns.clone().map(|conn| &self.network[conn]) {
             let room = self.setup.buffers.send.saturating_sub(conn.up.bytes());
             conn.socket.borrow_mut().room = little.unwrap_or(room).min(room);
         }
@@ -345,8 +326,8 @@ impl World {
     }
 
     pub fn pump_socket(&mut self, conn: usize, watched: bool) {
-        let Conn { host, line, .. } = self.conns[conn];
-        let mut socket = self.conns[conn].socket.borrow_mut();
+        let Conn { host, line, .. } = self.network[conn];
+        let mut socket = self.network[conn].socket.borrow_mut();
         let (bytes, closed) = (take(&mut socket.outbox), socket.closed);
         let choked = take(&mut socket.choked);
         let readable = socket.is_readable();

@@ -28,7 +28,7 @@ impl World {
             let (other, host) =
                 (&self.actors[**other], &self.hosts[self.setup.actors[**other].host]);
             let is_late = other.deadline.is_some_and(|at| host.clock.moment(at) <= soon);
-            is_late || other.cancelled || self.conns[its.conn].severed
+            is_late || other.cancelled || self.network[its.conn].severed
         });
         let gone: Vec<_> = gone.map(|(_, its)| its.id).collect();
         self.judge.overtakes(&wait, |its| !gone.contains(&its.id));
@@ -111,9 +111,10 @@ impl World {
         // A reader that holds on a shared connection forgets a waiter that has stopped pinging.
         let forgets = self.judge.in_line[actor] && me.begun.mode == Mode::Shared;
         let is_silent = |its: &Wait| {
-            let host = &self.hosts[self.conns[its.conn].host];
-            let next_ping = host.well_since + self.setup.unavailable[its.begun.lock];
-            !host.is_well() || host.well_since > its.since && next_ping > self.now
+            let host = self.network[its.conn].host;
+            let well_since = self.hosts[host].well_since;
+            let next_ping = well_since + self.setup.unavailable[its.begun.lock];
+            !self.is_well(host) || well_since > its.since && next_ping > self.now
         };
         let passed = |(other, its): &(&usize, &Wait)| {
             its.begun.lock == me.begun.lock
@@ -146,13 +147,13 @@ impl World {
     /// another host nor the traffic or the refused commands of another lock are an excuse.
     fn must_have_cause_for_loss(&mut self, actor: usize) {
         let Some(&Hold { conn, lock, .. }) = self.judge.holds.get(&actor) else { return };
-        let host = self.conns[conn].host;
+        let host = self.network[conn].host;
         // A deadline passes some time after the failure that has caused it.
         let believed_for = self.setup.timeouts(actor).believed_for().map_or(0, micros);
         let aftermath =
             believed_for + BEYOND_DOUBT + 2 * (self.setup.slowest_crawl + self.setup.slowest());
         // A `CLIENT KILL` can be held up for any time. `was_killed` has judged it.
-        let since = if self.conns[conn].reaped { 0 } else { self.now.saturating_sub(aftermath) };
+        let since = if self.network[conn].reaped { 0 } else { self.now.saturating_sub(aftermath) };
         if self.judge.is_healthy_since(host, since) && !self.has_dropped_pong(conn) {
             self.judge.violates(format!(
                 "actor {actor} has lost lock {lock} on the healthy connection {conn}"
@@ -172,16 +173,17 @@ impl World {
 
     /// Handles a `CLIENT KILL`. A waiter must not end the connection of a live member.
     pub fn was_killed(&mut self, by: usize, whom: usize) {
-        let (host, life) = (self.conns[whom].host, self.conns[whom].life);
+        let (host, life) = (self.network[whom].host, self.network[whom].life);
         self.trace(|| format!("connection {by} ends connection {whom} of host {host}"));
-        let lives = self.hosts[host].life == life && self.hosts[host].is_well();
+        let lives = self.hosts[host].life == life && self.is_well(host);
         let silent_for = self.setup.unavailable.iter().max().copied().unwrap_or(0);
         let longest = silent_for + BEYOND_DOUBT + 4 * self.setup.slowest();
         // A command that was held up says nothing about the time since.
-        let well_since = self.hosts[host].well_since.max(self.conns[by].up.blocked_until);
+        let well_since = self.hosts[host].well_since.max(self.network[by].up.blocked_until);
         let well_for = self.now.saturating_sub(well_since);
-        let is_open = self.line(host, self.conns[whom].line).is_some_and(|it| it.session.is_open());
-        let at_work = is_open && self.conns[whom].socket.borrow().ended.is_none();
+        let is_open =
+            self.line(host, self.network[whom].line).is_some_and(|it| it.session.is_open());
+        let at_work = is_open && self.network[whom].socket.borrow().ended.is_none();
         if lives && at_work && (well_for >= longest || self.hosts[host].well_since == 0) {
             self.judge.violates(format!(
                 "connection {by} ended connection {whom} of host {host}, which was alive"
@@ -211,11 +213,11 @@ impl World {
     /// Checks a new holder. Its connection may already be broken.
     fn path_may_be_broken(&mut self, actor: usize) {
         let Some(hold) = self.judge.holds.get(&actor) else { return };
-        let host = &self.hosts[self.setup.actors[actor].host];
+        let host = self.setup.actors[actor].host;
         if !self.node.knows(hold.conn) {
             self.put_loss_known(actor, self.now, self.now);
-        } else if host.is_cut() {
-            self.put_loss_known(actor, host.cut_since, self.now);
+        } else if self.is_cut(host) {
+            self.put_loss_known(actor, self.hosts[host].cut_since, self.now);
         } else if self.stalled.is_some() {
             self.put_loss_known(actor, self.stalled_since, self.now);
         }
@@ -256,11 +258,11 @@ impl World {
             return self.agenda.put(at, event);
         }
         let host = &self.hosts[role.host];
-        let cut = host.is_cut() && host.cut_since <= since;
+        let cut = self.is_cut(role.host) && host.cut_since <= since;
         let stalled = self.stalled.is_some() && self.stalled_since <= since;
         let dropped = !self.node.knows(hold.conn);
         let can_know = match self.setup.timeouts(actor).check_every() {
-            None => dropped && host.is_well() && host.well_since <= since,
+            None => dropped && self.is_well(role.host) && host.well_since <= since,
             Some(_) => cut || stalled || dropped,
         };
         if can_know {

@@ -13,7 +13,7 @@ use crate::dice::Dice;
 use crate::faults::ALL_FAULTS;
 use crate::host::{Actor, Doing, Host};
 use crate::judge::Judge;
-use crate::net::{Conn, Packet};
+use crate::network::{Network, Packet};
 use crate::node::Node;
 use crate::promise::Belief;
 use crate::setup::Setup;
@@ -53,7 +53,7 @@ pub struct World {
     pub stalled_since: Moment,
     pub down: bool,
     pub names: Vec<Arc<Names>>,
-    pub conns: Vec<Conn>,
+    pub network: Network,
     pub hosts: Vec<Host>,
     pub actors: Vec<Actor>,
     /// The number of the latest acquire of all.
@@ -109,8 +109,7 @@ impl World {
             stalled: None,
             stalled_since: 0,
             down: false,
-            // The number of a connection is its id on the server. Ids begin at 1.
-            conns: vec![Conn::none()],
+            network: Network::new(setup.hosts),
             hosts,
             actors: (0..setup.actors.len())
                 .map(|n| Actor::new(setup.machine(n, &names), 0))
@@ -141,6 +140,16 @@ impl World {
     /// Returns the present time by the clock of a host.
     pub fn instant(&self, host: usize) -> Instant {
         self.hosts[host].clock.instant(self.now)
+    }
+
+    pub fn is_cut(&self, host: usize) -> bool {
+        self.network.is_cut(host, self.now)
+    }
+
+    /// Whether a host has no failure at present.
+    pub fn is_well(&self, host: usize) -> bool {
+        let Host { alive, paused, crawls, .. } = &self.hosts[host];
+        *alive && paused.is_none() && crawls.is_none() && !self.is_cut(host)
     }
 
     pub fn run(mut self) -> Outcome {
@@ -208,7 +217,7 @@ impl World {
     fn finish_run(mut self) -> Outcome {
         self.must_have_passed();
         self.stats.commands = self.node.commands;
-        self.stats.connections = self.conns.len() as u64 - 1;
+        self.stats.connections = self.network.next_id() as u64 - 1;
         self.stats.virtual_time = self.now;
         if let Some(what) = self.judge.violation.clone() {
             self.trace(|| format!("BROKEN {what}"));

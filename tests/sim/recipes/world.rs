@@ -1,9 +1,7 @@
 //! One run: the server, the processes with their connections, and the failures. Time goes in steps of a millisecond.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::mem::take;
-use std::rc::Rc;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,30 +17,23 @@ use super::threads::{Part, Thread};
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
 use crate::dice::Dice;
-use crate::driver::Driver;
-use crate::net::{End, Lane, Packet, Plug, Socket};
+use crate::driver::{Driver, is_due};
+use crate::network::{Network, UP};
 use crate::node::Node;
 use crate::runs::setting;
+use crate::socket::Plug;
 
 /// By this time after the last acquire has begun, all must have ended.
 const AFTERMATH: Moment = 90 * SECOND;
 /// The server has run for so long at the start.
 const UPTIME: Moment = 3_600 * SECOND;
 
-struct Conn {
-    id: usize,
-    host: usize,
-    socket: Rc<RefCell<Socket>>,
-    up: Lane,
-    down: Lane,
-}
-
 /// A shared connection, as its process sees it.
 struct Line {
     host: usize,
     usage: Usage,
     session: Session<Plug>,
-    sockets: Vec<Rc<RefCell<Socket>>>,
+    conns: Range<usize>,
 }
 
 #[derive(Default)]
@@ -65,10 +56,8 @@ pub struct World {
     /// The part of each hold.
     pub owners: Vec<usize>,
     pub work_resumes_at: Moment,
-    server_resumes_at: Moment,
-    conns: Vec<Conn>,
+    network: Network,
     lines: BTreeMap<usize, Line>,
-    latest_conn: usize,
     is_traced: bool,
 }
 
@@ -92,10 +81,8 @@ impl World {
             parts: Vec::new(),
             owners: Vec::new(),
             work_resumes_at: 0,
-            server_resumes_at: 0,
-            conns: Vec::new(),
+            network: Network::new(plan.distances.len()),
             lines: BTreeMap::new(),
-            latest_conn: 0,
             is_traced: setting("PORTALOCK_SIM_SEED").is_some(),
             plan,
         }
@@ -127,11 +114,9 @@ impl World {
         }
         let now = self.clock.instant(self.now);
         for number in Vec::from_iter(self.lines.keys().copied()) {
-            let Line { host, session, sockets, .. } = self.lines.get_mut(&number).unwrap();
-            let has_news = !session.is_logged_in()
-                || sockets.iter().any(|socket| socket.borrow().is_readable());
+            let Line { host, session, conns, .. } = self.lines.get_mut(&number).unwrap();
             if self.hosts[*host].stopped_until <= self.now
-                && (has_news || session.next_timer().is_some_and(|at| at <= now))
+                && is_due(session, self.network.is_readable(conns.clone()), now)
             {
                 session.process(now);
                 self.hear(number);
@@ -178,7 +163,7 @@ impl World {
                 }
             }
             Fault::Reset(host) => {
-                self.sever(|conn| conn.host == host);
+                self.network.reset(&mut self.node, |conn| conn.host == host);
                 if !self.plan.reconnects {
                     self.threads_of(host).into_iter().for_each(|thread| self.judge.ended(thread));
                 }
@@ -187,7 +172,7 @@ impl World {
                 self.hosts[host].stopped_until = self.now + time;
                 self.judge.stopped(host, self.now..self.now + time);
             }
-            Fault::StallServer(time) => self.server_resumes_at = self.now + time,
+            Fault::StallServer(time) => self.network.stall(0, self.now + time),
             Fault::StallWork(time) => self.work_resumes_at = self.now + time,
             Fault::LoseQueue => {
                 self.node.reservations.records.retain(|key, _| !key.ends_with(b"lock-line"))
@@ -195,75 +180,34 @@ impl World {
         }
     }
 
-    fn sever(&mut self, which: impl Fn(&Conn) -> bool) {
-        for conn in self.conns.extract_if(.., |conn| which(conn)) {
-            self.node.drop_client(conn.id);
-            conn.socket.borrow_mut().ended = Some(End::Reset);
-        }
-    }
-
-    /// Moves the packets that are due.
     fn carry(&mut self) {
         self.node.keys.advance(span(UPTIME + self.now));
-        for conn in &mut self.conns {
-            let (mut socket, later) =
-                (conn.socket.borrow_mut(), self.now + self.plan.distances[conn.host]);
-            if !socket.outbox.is_empty() {
-                conn.up
-                    .push(later + self.dice.below(2) * MS, Packet::Data(take(&mut socket.outbox)));
-            }
-            while self.server_resumes_at <= self.now
-                && let Some(Packet::Data(bytes)) = conn.up.pop(self.now)
-            {
-                self.node.feed(conn.id, &bytes);
-            }
-            if let Some(output) = self.node.output(conn.id).filter(|output| !output.is_empty()) {
-                conn.down.push(later, Packet::Data(take(output)));
-            }
-            while let Some(Packet::Data(bytes)) = conn.down.pop(self.now) {
-                socket.inbox.extend(bytes);
-            }
-        }
-        let killed: Vec<_> = self.node.take_kills().iter().map(|kill| kill.whom).collect();
-        // The socket of a process that has died has no other owner.
-        let is_closed =
-            |conn: &Conn| conn.socket.borrow().closed || Rc::strong_count(&conn.socket) == 1;
-        self.sever(|conn| killed.contains(&conn.id) || is_closed(conn) && conn.up.len() == 0);
-    }
-
-    fn dial(&mut self, host: usize) -> Plug {
-        self.latest_conn += 1;
-        let (id, socket) = (
-            self.latest_conn,
-            Socket { connected: true, room: usize::MAX / 2, ..Socket::default() },
-        );
-        let socket = Rc::new(RefCell::new(socket));
-        self.node.accept(id);
-        self.node.without_offers.extend((host < self.plan.without_offers).then_some(id));
-        self.conns.push(Conn {
-            id,
-            host,
-            socket: socket.clone(),
-            up: Lane::default(),
-            down: Lane::default(),
+        self.network.carry(&mut self.node, self.now, |host, way| {
+            let jitter = if way == UP { self.dice.below(2) * MS } else { 0 };
+            self.plan.distances[host] + jitter
         });
-        Plug(socket)
+        for kill in self.node.take_kills() {
+            self.network.reset(&mut self.node, |conn| conn.id == kill.whom);
+        }
     }
 
     fn open(&mut self, host: usize, join: &Join) -> usize {
         let (usage, now) = (join.kind.usage, self.clock.at(self.now));
-        let plugs = (self.dial(host), self.plan.is_resp2.then(|| self.dial(host)));
-        let sockets = [&plugs.0].into_iter().chain(&plugs.1).map(|plug| plug.0.clone()).collect();
+        let first = self.network.next_id();
+        let mut connect = || self.network.connect(&mut self.node, host, 0);
+        let plugs = (connect(), self.plan.is_resp2.then(connect));
+        let conns = first..self.network.next_id();
+        if host < self.plan.without_offers {
+            self.node.without_offers.extend(conns.clone());
+        }
         let url = "redis://server?fixed_server=yes";
         let mut session =
             Session::new(plugs, url, Arc::default(), span(2 * SESSION), now.instant).unwrap();
         session.note_uptime(now.instant, now.uptime);
         let id = SharedConnectionId(join.kind.announce_in(7 << 76 | u128::from(self.dice.word())));
-        self.lines.insert(
-            self.latest_conn,
-            Line { host, usage, session: session.shared(id, now.instant), sockets },
-        );
-        self.latest_conn
+        let session = session.shared(id, now.instant);
+        self.lines.insert(first, Line { host, usage, session, conns });
+        first
     }
 
     /// Passes the events of a connection to the parts.

@@ -169,8 +169,8 @@ impl World {
             1 | 2 => Wait::For(span(self.dice.skewed(MS, SECOND))),
             _ => Wait::Forever,
         };
-        self.latest += 1;
-        let (hold, arrival, random) = (self.latest, self.arrival(), self.dice.word());
+        self.holds += 1;
+        let (hold, arrival, random) = (self.holds, self.arrival(), self.dice.word());
         self.change(actor, |machine, now| {
             machine.acquire(HoldId(hold), mode, wait, arrival, random, now.instant)
         })

@@ -31,6 +31,11 @@ pub fn plan(seed: u64, timeout: Moment) -> Plan {
 }
 
 impl World {
+    /// Changes whenever an acquire or a connection begins.
+    fn acquires_and_connections(&self) -> (u64, usize) {
+        (self.holds, self.network.next_id())
+    }
+
     pub fn with_holder(plan: Plan, sentinels: i64) -> Self {
         let mut world = Self::new(plan);
         world.masters.all[0].node.sentinels = sentinels;
@@ -142,14 +147,18 @@ fn a_master_without_replicas_keeps_its_holder_and_gets_few_checks() {
     for seed in SEEDS {
         for (lasts, expected) in [(SESSION / 3, 0..=0), (SESSION * 3 / 4, 2..=7)] {
             let mut world = World::with_holder(plan(seed, SESSION), 0);
-            let before = world.latest;
+            let before = world.acquires_and_connections();
             world.masters.all[0].node.lacks_replicas = true;
             world.pass(lasts);
             world.masters.all[0].node.lacks_replicas = false;
             world.pass(SESSION);
             let checks = world.processes[HOLDER].checks;
             assert!(expected.contains(&checks), "seed {seed}: {checks}");
-            assert_eq!(world.latest, before, "seed {seed}: the holder has left its connection");
+            assert_eq!(
+                world.acquires_and_connections(),
+                before,
+                "seed {seed}: the holder has left its connection"
+            );
             assert_eq!((world.judge.violation, world.judge.losses), (None, 0), "seed {seed}");
         }
     }
@@ -160,13 +169,17 @@ fn a_master_without_replicas_keeps_its_holder_and_gets_few_checks() {
 fn a_master_that_changes_its_replication_id_between_checks_keeps_its_holder() {
     for seed in SEEDS {
         let mut world = World::with_holder(plan(seed, SESSION), 0);
-        let before = world.latest;
+        let before = world.acquires_and_connections();
         world.masters.all[0].node.lacks_replicas = true;
         world.pass(SESSION / 2 + seed * 25 * MS);
         world.masters.all[0].node.replication_id += 1;
         world.pass(SESSION / 4);
         assert!(world.processes[HOLDER].checks > 0, "seed {seed}");
-        assert_eq!((world.latest, world.judge.losses), (before, 0), "seed {seed}");
+        assert_eq!(
+            (world.acquires_and_connections(), world.judge.losses),
+            (before, 0),
+            "seed {seed}"
+        );
     }
 }
 

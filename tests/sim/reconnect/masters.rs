@@ -11,6 +11,7 @@ use super::programs::LOCK;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::clock::Clock;
 use crate::keys::Keys;
+use crate::network::Servers;
 use crate::node::{Node, Shift};
 use crate::scripts::Engine;
 
@@ -76,6 +77,16 @@ pub struct Masters {
     former: Option<usize>,
     clock: Clock,
     copies: VecDeque<(Reservations, Keys)>,
+}
+
+impl Servers for Masters {
+    fn node(&mut self, server: usize) -> &mut Node {
+        &mut self.all[server].node
+    }
+
+    fn is_listening(&self, server: usize, now: Moment) -> bool {
+        self.all[server].up_at <= now
+    }
 }
 
 impl Masters {

@@ -1,6 +1,6 @@
 //! Holds with reservations, at servers that forget and fail over. Time goes in steps of a millisecond.
 //!
-//! * [`plan`], [`scenes`]: what is simulated. [`world`]: one run, and its network.
+//! * [`plan`], [`scenes`]: what is simulated. [`world`]: one run, and its failures.
 //! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their [`jobs`].
 //! * [`judge`], [`periods`], [`operator`]: the checks. [`maintenance`], [`max_pause`]: planned failovers, step by step.
 

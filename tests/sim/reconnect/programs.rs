@@ -1,7 +1,6 @@
 //! The processes and their connections. Their lock objects and their sessions are the library's.
 
-use std::cell::RefCell;
-use std::rc::Rc;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,8 +18,8 @@ use super::sentinels::location;
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
-use crate::driver::Driver;
-use crate::net::{Plug, Socket};
+use crate::driver::{Driver, is_due};
+use crate::socket::Plug;
 
 pub const LOCK: &str = "lock";
 /// The time after a failed acquire, and between two removals of entries.
@@ -55,7 +54,7 @@ pub struct Process {
 struct Line {
     number: usize,
     session: Session<Plug>,
-    sockets: Vec<Rc<RefCell<Socket>>>,
+    conns: Range<usize>,
     usage: Usage,
     master: usize,
 }
@@ -150,12 +149,7 @@ impl World {
         let process = &mut self.processes[host];
         let instant = process.clock.instant(now);
         for line in &mut process.lines {
-            let has_news = line.sockets.iter().any(|socket| socket.borrow().is_readable());
-            let is_connecting = !line.session.is_logged_in();
-            if has_news
-                || is_connecting
-                || line.session.next_timer().is_some_and(|at| at <= instant)
-            {
+            if is_due(&line.session, self.network.is_readable(line.conns.clone()), instant) {
                 line.session.process(instant);
             }
         }
@@ -177,7 +171,7 @@ impl World {
     /// Stands in for the threads that ask the sentinels. The library also ends its connections when they stop vouching for
     /// the master. That is left out, because it can come late.
     pub fn ask_sentinels(&mut self, host: usize) {
-        if self.is_cut(host) {
+        if self.network.is_cut(host, self.now) {
             return;
         }
         let process = &mut self.processes[host];
@@ -227,7 +221,7 @@ impl World {
         }
     }
 
-    fn actors(&self, host: usize) -> std::ops::Range<usize> {
+    fn actors(&self, host: usize) -> Range<usize> {
         host * THREADS..host * THREADS + self.processes[host].threads.len()
     }
 
@@ -271,7 +265,10 @@ impl World {
     fn remove_orphans(&mut self, host: usize) {
         let (now, master) = (self.now, self.processes[host].master);
         let Server { up_at, loads_until, .. } = self.masters.all[master];
-        if self.is_cut(host) || !now.is_multiple_of(PAUSE) || now < up_at.max(loads_until) {
+        if self.network.is_cut(host, now)
+            || !now.is_multiple_of(PAUSE)
+            || now < up_at.max(loads_until)
+        {
             return;
         }
         let due: Vec<_> =
@@ -343,9 +340,9 @@ impl World {
 
     fn open(&mut self, host: usize, usage: Usage) -> usize {
         let (master, clock) = (self.processes[host].master, self.processes[host].clock);
+        let first = self.network.next_id();
         let plugs = (self.dial(host, master), self.plan.is_resp2.then(|| self.dial(host, master)));
-        let sockets =
-            std::iter::once(&plugs.0).chain(&plugs.1).map(|plug| plug.0.clone()).collect();
+        let conns = first..self.network.next_id();
         let protocol = if self.plan.is_resp2 { "resp2" } else { "resp3" };
         let fixed = if self.plan.is_fixed { "yes" } else { "no" };
         let address = location(self.masters.all[master].address);
@@ -374,7 +371,7 @@ impl World {
             session = session.shared(SharedConnectionId(id), now);
         }
         let lines = &mut self.processes[host].lines;
-        lines.push(Line { number: self.latest as usize, session, sockets, usage, master });
+        lines.push(Line { number: first, session, conns, usage, master });
         lines.len() - 1
     }
 }

@@ -98,7 +98,7 @@ impl World {
         let is_wanted = self.processes.last().is_some_and(|it| it.waits_since(now - 300 * MS));
         match scene {
             Scene::MixedTimes if is_held => {
-                self.cut_off(0, now + 4 * TIMEOUT);
+                self.network.isolate(0, now + 4 * TIMEOUT);
                 // Then a waiter that comes later meets only the reservation.
                 if self.dice.one_in(2) {
                     self.disconnect(0);
@@ -115,7 +115,7 @@ impl World {
             Scene::LoweredSetting if is_held => {
                 let timeouts = self.plan.hosts[1].timeouts();
                 self.change(0, |machine, _| machine.shorten(timeouts));
-                self.cut_off(0, now + 4 * TIMEOUT);
+                self.network.isolate(0, now + 4 * TIMEOUT);
                 self.crash(1);
                 self.replace(until, false);
             }
@@ -124,7 +124,7 @@ impl World {
                     self.ask_at_gate();
                     return 200 * MS;
                 }
-                self.cut_off(0, now + 4 * TIMEOUT);
+                self.network.isolate(0, now + 4 * TIMEOUT);
                 self.replace(until, false);
                 self.processes[1].threads[0].doing = Doing::Idle { until: now };
             }
@@ -186,7 +186,7 @@ impl World {
             }
             return 240 * MS;
         }
-        self.cut_off(0, back_at);
+        self.network.isolate(0, back_at);
         // These waiters have met the holder, and would store its pause at the new server.
         self.crash(1);
         self.processes[1].paused_until = back_at;

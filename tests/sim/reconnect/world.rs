@@ -1,9 +1,6 @@
-//! One run: the connections, their packets, and the failures.
+//! One run, and its failures.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::mem::take;
-use std::rc::Rc;
 
 use portalock::protocol::Names;
 use portalock::simulation::{Topology, clock_key};
@@ -16,23 +13,13 @@ use super::sentinels::Sentinels;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::clock::Clock;
 use crate::dice::Dice;
-use crate::net::{End, Lane, Packet, Plug, Socket};
+use crate::network::{Conn, Network};
 use crate::node::Shift;
 use crate::runs::setting;
+use crate::socket::Plug;
 
 /// By this time after the last failure all acquires must have ended.
 const AFTERMATH: Moment = 120 * SECOND;
-
-struct Conn {
-    id: usize,
-    host: usize,
-    master: usize,
-    socket: Rc<RefCell<Socket>>,
-    up: Lane,
-    down: Lane,
-    /// Whether the client's close is on its way.
-    is_closing: bool,
-}
 
 pub struct World {
     pub plan: Plan,
@@ -42,13 +29,11 @@ pub struct World {
     pub sentinels: Sentinels,
     pub processes: Vec<Process>,
     pub judge: Judge,
-    /// The source of numbers for connections and attempts.
-    pub latest: u64,
+    /// The number of the latest acquire of all.
+    pub holds: u64,
     /// The actor of each hold.
     pub owners: BTreeMap<u64, usize>,
-    conns: Vec<Conn>,
-    /// Until when the packets of each host are held back: to the server, and from it.
-    cut_until: Vec<[Moment; 2]>,
+    pub network: Network,
     is_traced: bool,
     /// Whether the waiter of a scene has asked for the holders.
     pub has_asked: bool,
@@ -74,10 +59,9 @@ impl World {
                 .collect(),
             sentinels: Sentinels::new(plan.sentinels),
             judge: Judge::new(&plan),
-            latest: 0,
+            holds: 0,
             owners: BTreeMap::new(),
-            conns: Vec::new(),
-            cut_until: vec![[0; 2]; plan.hosts.len()],
+            network: Network::new(plan.hosts.len()),
             is_traced: setting("PORTALOCK_SIM_SEED").is_some(),
             has_asked: false,
             failed_at: 0,
@@ -140,96 +124,31 @@ impl World {
         }
     }
 
-    pub fn is_cut(&self, host: usize) -> bool {
-        self.cut_until[host].iter().any(|until| self.now < *until)
-    }
-
     pub fn dial(&mut self, host: usize, master: usize) -> Plug {
-        self.latest += 1;
-        let socket = Rc::new(RefCell::new(Socket { room: usize::MAX / 2, ..Socket::default() }));
-        let (id, mut up) = (self.latest as usize, Lane::default());
-        up.push(self.now + self.plan.latency.1, Packet::Syn);
-        self.conns.push(Conn {
-            id,
-            host,
-            master,
-            socket: socket.clone(),
-            up,
-            down: Lane::default(),
-            is_closing: false,
-        });
-        Plug(socket)
+        self.network.dial(host, master, self.now + self.plan.latency.1)
     }
 
-    /// Moves the packets that are due.
     fn carry(&mut self) {
-        let (now, (least, most)) = (self.now, self.plan.latency);
-        for conn in &mut self.conns {
-            let (mut socket, server) =
-                (conn.socket.borrow_mut(), &mut self.masters.all[conn.master]);
-            let distance = self.plan.hosts[conn.host].distance;
-            let mut later = || now + distance + self.dice.between(least, most);
-            if !socket.outbox.is_empty() {
-                if self.processes[conn.host].holds() {
-                    server.note_holders_packet(&socket.outbox, now);
-                }
-                conn.up.push(later(), Packet::Data(take(&mut socket.outbox)));
-            }
-            // The socket of a process that has died has no other owner.
-            if (socket.closed || Rc::strong_count(&conn.socket) == 1)
-                && !std::mem::replace(&mut conn.is_closing, true)
-            {
-                conn.up.push(later(), Packet::Fin);
-            }
-            let [up, down] = self.cut_until[conn.host].map(|until| until <= now);
-            while let Some(packet) = up.then(|| conn.up.pop(now)).flatten() {
-                match packet {
-                    Packet::Syn if now < server.up_at => {
-                        conn.down.push(later(), Packet::Refused);
-                    }
-                    Packet::Syn => {
-                        server.node.accept(conn.id);
-                        conn.down.push(later(), Packet::Accepted);
-                    }
-                    Packet::Data(bytes) => server.node.feed(conn.id, &bytes),
-                    _ => server.node.drop_client(conn.id),
-                }
-            }
-            if let Some(output) = server.node.output(conn.id).filter(|output| !output.is_empty()) {
-                conn.down.push(later(), Packet::Data(take(output)));
-            }
-            while let Some(packet) = down.then(|| conn.down.pop(now)).flatten() {
-                match packet {
-                    Packet::Accepted => socket.connected = true,
-                    Packet::Data(bytes) => socket.inbox.extend(bytes),
-                    Packet::Refused => socket.ended = Some(End::Refused),
-                    _ => socket.ended = Some(End::Reset),
-                }
+        for conn in self.network.live() {
+            let written = &conn.socket.borrow().outbox;
+            if !written.is_empty() && self.processes[conn.host].holds() {
+                self.masters.all[conn.server].note_holders_packet(written, self.now);
             }
         }
+        let (least, most) = self.plan.latency;
+        self.network.carry(&mut self.masters, self.now, |host, _| {
+            self.plan.hosts[host].distance + self.dice.between(least, most)
+        });
         let kills = self.masters.all.iter_mut().flat_map(|server| server.node.take_kills());
         for whom in kills.map(|kill| kill.whom).collect::<Vec<_>>() {
             self.sever(|conn| conn.id == whom, true);
         }
-        let masters = &self.masters.all;
-        self.conns.retain(|conn| {
-            !conn.is_closing || conn.up.len() > 0 || masters[conn.master].node.knows(conn.id)
-        });
     }
 
     /// Ends connections at the server.
     fn sever(&mut self, which: impl Fn(&Conn) -> bool, tells: bool) {
-        for conn in self.conns.iter_mut().filter(|conn| which(conn)) {
-            self.masters.all[conn.master].node.drop_client(conn.id);
-            conn.up.truncate(0);
-            if tells {
-                conn.down.push(self.now + self.plan.latency.1, Packet::Reset);
-            }
-        }
-    }
-
-    pub fn cut_off(&mut self, host: usize, until: Moment) {
-        self.cut_until[host] = [until; 2];
+        let told_at = tells.then_some(self.now + self.plan.latency.1);
+        self.network.sever(&mut self.masters, which, told_at);
     }
 
     /// Ends the connections of a host at the server, and does not tell it.
@@ -249,7 +168,7 @@ impl World {
 
     pub fn replace(&mut self, up_by: Moment, is_old: bool) {
         let (master, tells) = (self.masters.latest(), self.dice.one_in(2));
-        self.sever(|conn| conn.master == master, tells);
+        self.sever(|conn| conn.server == master, tells);
         self.masters.all[master].up_at = Moment::MAX;
         self.masters.replace(up_by.min(self.now + TIMEOUT / 5), is_old);
         let on_it = self.processes.iter_mut().filter(|process| process.master == master);
@@ -302,21 +221,17 @@ impl World {
                 self.sever(|conn| conn.host == host, fault == Fault::Reset);
                 self.severed(host);
             }
-            Fault::Blackhole => {
-                for conn in self.conns.iter_mut().filter(|conn| conn.host == host) {
-                    (conn.up.blocked_until, conn.down.blocked_until) =
-                        (END + AFTERMATH, END + AFTERMATH);
-                }
-            }
+            Fault::Blackhole => self.network.blackhole(host),
             Fault::Partition => {
-                self.cut_until[host] = self.dice.pick(&[[until; 2], [until, 0], [0, until]])
+                let ways = self.dice.pick(&[[true, true], [true, false], [false, true]]);
+                self.network.cut(host, ways, until);
             }
             Fault::Pause => self.processes[host].paused_until = until,
             Fault::Crash => self.crash(host),
             Fault::RefuseMessage => {
                 let own: Vec<_> = self
-                    .conns
-                    .iter()
+                    .network
+                    .live()
                     .filter(|conn| conn.host == host)
                     .map(|conn| conn.id)
                     .collect();

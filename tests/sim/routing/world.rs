@@ -1,9 +1,6 @@
 //! One client with its router, its lock objects and their connections to several servers.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::mem::take;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use portalock::protocol::{Mode, Mutant, Names};
@@ -20,9 +17,10 @@ use super::workers::{News, Workers};
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
 use crate::dice::Dice;
-use crate::driver::{Driver, Progress};
-use crate::net::{Lane, Packet, Plug, Socket};
+use crate::driver::{Driver, Progress, is_due};
+use crate::network::{Network, UP};
 use crate::node::Node;
+use crate::socket::Plug;
 
 /// Time goes in these steps.
 pub const TICK: Moment = 5 * MS;
@@ -31,8 +29,6 @@ const CONNECT_TIMEOUT: Moment = 10 * SECOND;
 struct Connection {
     address: Address,
     session: Session<Plug>,
-    socket: Rc<RefCell<Socket>>,
-    replies: Lane,
     /// The lock that has used it last.
     lock: usize,
     is_pooled: bool,
@@ -63,8 +59,11 @@ pub struct World {
     is_cluster: bool,
     clock: Clock,
     nodes: [Node; SERVERS],
+    network: Network,
+    /// By their ids in the network.
     connections: BTreeMap<usize, Connection>,
-    serial: usize,
+    /// The number of the latest acquire of all.
+    holds: u64,
 }
 
 impl World {
@@ -110,16 +109,17 @@ impl World {
             unmapped_connections: 0,
             is_cluster: topology == Topology::Cluster,
             nodes: Default::default(),
+            network: Network::new(1),
             connections: BTreeMap::new(),
-            serial: 0,
+            holds: 0,
             clock,
             dice,
         }
     }
 
     pub fn start_acquire(&mut self, lock: usize, timeout: Moment) {
-        self.serial += 1;
-        let (hold, random) = (HoldId(self.serial as u64), self.dice.word());
+        self.holds += 1;
+        let (hold, random) = (HoldId(self.holds), self.dice.word());
         let (wait, arrival) = (Wait::For(span(timeout)), Arrival::of(span(self.now)));
         self.change(lock, |machine, now| {
             machine.acquire(hold, Mode::Exclusive, wait, arrival, random, now.instant)
@@ -183,8 +183,9 @@ impl World {
     fn step(&mut self) {
         self.now += TICK;
         self.route();
+        self.carry();
         for id in Vec::from_iter(self.connections.keys().copied()) {
-            self.carry(id);
+            self.serve(id);
         }
         for lock in 0..self.locks.len() {
             if let Some(job) = self.locks[lock].job
@@ -231,33 +232,32 @@ impl World {
         }
     }
 
-    /// Moves the bytes of a connection, and lets its session read them.
-    fn carry(&mut self, id: usize) {
-        let Connection { address, session, socket, replies, .. } =
-            self.connections.get_mut(&id).unwrap();
-        let (server, now) = (server_at(address), self.clock.instant(self.now));
-        let node = &mut self.nodes[server];
-        if self.deployment.servers[server] == Health::Up && !socket.borrow().outbox.is_empty() {
-            node.feed(id, &take(&mut socket.borrow_mut().outbox));
+    fn carry(&mut self) {
+        for (server, health) in self.deployment.servers.into_iter().enumerate() {
+            if health != Health::Up {
+                self.network.stall(server, self.now + TICK);
+            }
         }
-        if let Some(output) = node.output(id).filter(|output| !output.is_empty()) {
-            replies.push(self.now + self.deployment.round_trip - TICK, Packet::Data(take(output)));
-        }
-        while let Some(Packet::Data(bytes)) = replies.pop(self.now) {
-            socket.borrow_mut().inbox.extend(bytes);
-        }
-        let has_news = !session.is_logged_in() || socket.borrow().is_readable();
-        if has_news || session.next_timer().is_some_and(|at| at <= now) {
+        // A command arrives in the step after it was written, and its reply takes the rest of the round trip.
+        let way_back = self.deployment.round_trip - TICK;
+        self.network.carry(
+            &mut self.nodes,
+            self.now,
+            |_, way| if way == UP { 0 } else { way_back },
+        );
+    }
+
+    /// Lets the session of a connection do what is due.
+    fn serve(&mut self, id: usize) {
+        let now = self.clock.instant(self.now);
+        let Connection { session, .. } = self.connections.get_mut(&id).unwrap();
+        if is_due(session, self.network.is_readable(id..id + 1), now) {
             session.process(now);
         }
-        let is_closed = socket.borrow().closed;
         self.hear(id);
         // A failed acquire still needs the address.
-        if is_closed && self.locks[self.connections[&id].lock].job.is_none() {
+        if self.network[id].is_closed() && self.locks[self.connections[&id].lock].job.is_none() {
             self.connections.remove(&id);
-        }
-        if is_closed {
-            self.nodes[server].drop_client(id);
         }
     }
 
@@ -274,21 +274,17 @@ impl World {
         if self.is_cluster && self.workers.router.anchors(&address).is_empty() {
             self.unmapped_connections += 1;
         }
-        let socket = Socket { connected: true, room: usize::MAX / 2, ..Socket::default() };
-        let (socket, now) = (Rc::new(RefCell::new(socket)), self.clock.at(self.now));
-        let (plugs, timeout) = ((Plug(socket.clone()), None), span(CONNECT_TIMEOUT));
+        let (id, now) = (self.network.next_id(), self.clock.at(self.now));
+        let plug = self.network.connect(&mut self.nodes, 0, server_at(&address));
+        let (plugs, timeout) = ((plug, None), span(CONNECT_TIMEOUT));
         let mut session =
             Session::new(plugs, "redis://server", Arc::default(), timeout, now.instant).unwrap();
         session.note_uptime(now.instant, now.uptime);
-        self.serial += 1;
-        self.nodes[server_at(&address)].accept(self.serial);
-        let replies = Lane::default();
-        let connection = Connection { address, session, socket, replies, lock, is_pooled: false };
-        self.connections.insert(self.serial, connection);
+        self.connections.insert(id, Connection { address, session, lock, is_pooled: false });
         if let Some(sentinels) = self.workers.router.sentinels() {
             sentinels.watch(now.instant);
         }
-        self.serial
+        id
     }
 }
 
