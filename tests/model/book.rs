@@ -325,11 +325,17 @@ impl<'a> Book<'a> {
     ) {
         use protocol::hold::Input as Told;
         let phase = contender.phase();
-        let news = (hold.phase() != phase).then_some(Told::Phase(phase));
-        news.into_iter().chain(input).for_each(|input| hold::tell(hold, input, who, effects));
+        if hold.phase() != phase {
+            hold::tell(hold, Told::Phase(phase), who, effects);
+        }
+        if let Some(input) = input {
+            hold::tell(hold, input, who, effects);
+        }
         while let Some(output) = contender.next_output() {
             let (before, after) = (Told::before(&output, phase), Told::after(&output));
-            before.into_iter().for_each(|input| hold::tell(hold, input, who, effects));
+            if let Some(input) = before {
+                hold::tell(hold, input, who, effects);
+            }
             let effect = match self.effect_of(output, who, contender) {
                 Some(Effect::Answer { .. }) if hold.is_silent(Uptime::ZERO) => None,
                 Some(Effect::Leave { keeps_seat, .. }) if hold.is_silent(Uptime::ZERO) => {
@@ -339,7 +345,9 @@ impl<'a> Book<'a> {
                 effect => effect,
             };
             effects.extend(effect);
-            after.into_iter().for_each(|input| hold::tell(hold, input, who, effects));
+            if let Some(input) = after {
+                hold::tell(hold, input, who, effects);
+            }
         }
         hold::catch_up(hold, who, effects);
         if hold.has_ended() && phase == Phase::Held {
@@ -388,7 +396,9 @@ impl<'a> Book<'a> {
                     other.may_leave_to(&next, heir.arrived()),
                     "{one:?} {other:?}"
                 );
-                heirs.extend(is_allowed.then_some(Stimulus::LeaveTo(heir)));
+                if is_allowed {
+                    heirs.push(Stimulus::LeaveTo(heir));
+                }
             }
         }
         let told = |contender: &Contender, stimulus| {
@@ -608,9 +618,10 @@ impl<'a> Book<'a> {
                 let wants = self.case.plan(who).wants;
                 let truthful = answer.state != State::Held || answer.holds == Some(wants);
                 assert!(truthful, "the answer of a holder must have the mode that it holds");
-                let state = match to == self.case.foreign_number() {
-                    true => code_of(answer.holds, answer.elected),
-                    false => state_code(answer.state),
+                let state = if to == self.case.foreign_number() {
+                    code_of(answer.holds, answer.elected)
+                } else {
+                    state_code(answer.state)
                 };
                 Effect::Answer { to, stale, state }
             }

@@ -368,8 +368,11 @@ impl Case {
     /// Returns the number of the connection of an acquire. All acquires on a shared connection have
     /// the number of the first one.
     pub fn connection(&self, who: u8) -> u8 {
+        if !self.linked {
+            return who;
+        }
         let first = self.plans.iter().position(|p| p.member == self.plan(who).member);
-        first.filter(|_| self.linked).map_or(who, |first| first as u8)
+        first.map_or(who, |first| first as u8)
     }
 
     /// Returns the acquire with this id.

@@ -266,9 +266,12 @@ impl<'a> Search<'a> {
     }
 
     fn phases(&self, world: &World) -> String {
-        let phase = |who| match world.is_active(who) {
-            true => format!("{:?}", world.phase(&self.rules.book, who)),
-            false => ["unstarted", "gone", "dead"][world.at(who).actor as usize].to_owned(),
+        let phase = |who| {
+            if world.is_active(who) {
+                format!("{:?}", world.phase(&self.rules.book, who))
+            } else {
+                ["unstarted", "gone", "dead"][world.at(who).actor as usize].to_owned()
+            }
         };
         let phases: Vec<String> = self.case.acquires().map(phase).collect();
         format!("  [{}]", phases.join(" "))

@@ -47,7 +47,9 @@ impl Hasher for Mixer {
 
     fn write(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks();
-        words.iter().for_each(|word| self.word(u64::from_le_bytes(*word)));
+        for word in words {
+            self.word(u64::from_le_bytes(*word));
+        }
         let rest = rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte));
         self.word(rest);
         self.word(bytes.len() as u64);

@@ -419,10 +419,7 @@ impl Rules<'_> {
         });
         let foreign = &mut world.foreign;
         let was_elected = newer && foreign.elected;
-        let elected = match was_elected {
-            true => !forfeits,
-            false => !any(EXCLUSIVE) && !told && lowest,
-        };
+        let elected = if was_elected { !forfeits } else { !any(EXCLUSIVE) && !told && lowest };
         foreign.elected = elected;
         foreign.at = if elected { At::Count } else { At::Leave };
         let waits = any(SHARED) || (was_elected && !lowest);

@@ -31,7 +31,9 @@ impl Graph {
         let mut reaches = vec![true; states];
         let mut open: Vec<u32> = (0..self.ends.len() as u32).rev().collect();
         open.retain(|at| !self.done[*at as usize]);
-        open.iter().for_each(|at| reaches[*at as usize] = false);
+        for at in &open {
+            reaches[*at as usize] = false;
+        }
         loop {
             let before = open.len();
             open.retain(|at| {
@@ -57,7 +59,9 @@ fn the_first_state_without_a_way_to_the_end_is_found() {
     for (targets, done) in [(vec![1, 2], false), (vec![3], false), (vec![2], false), (vec![], true)]
     {
         graph.state(targets.len(), done);
-        targets.into_iter().for_each(|target| graph.edge(target));
+        for target in targets {
+            graph.edge(target);
+        }
     }
     assert_eq!(graph.first_stuck(4), Some(2));
     let mut cut = Graph::default();

@@ -25,12 +25,11 @@ impl Rules<'_> {
                 world.at_mut(who).keeps_reply = command.n == 1;
             }
             Kind::CountJoin => {
-                let joined = match self.reads(who) {
-                    true => reply(Kind::Joined).count(self.writers(world) + 1),
-                    false => {
-                        let line = self.in_line(world);
-                        reply(Kind::Joined).beside(line).third(self.writers(world))
-                    }
+                let joined = if self.reads(who) {
+                    reply(Kind::Joined).count(self.writers(world) + 1)
+                } else {
+                    let line = self.in_line(world);
+                    reply(Kind::Joined).beside(line).third(self.writers(world))
                 };
                 self.deliver(world, who, joined);
             }
@@ -154,7 +153,8 @@ impl Rules<'_> {
     /// Ends the subscription to the line, or to the seats. No acquire has both.
     pub fn leave_line(&self, world: &mut World, who: u8) {
         let acquire = world.at_mut(who);
-        (acquire.seated, acquire.in_line) = (false, false);
+        acquire.seated = false;
+        acquire.in_line = false;
     }
 
     pub fn deliver(&self, world: &mut World, who: u8, message: Message) {
@@ -299,7 +299,8 @@ impl Rules<'_> {
         acquire.inbox.clear();
         acquire.replies.clear();
         acquire.commands.clear();
-        (acquire.owed, acquire.promised) = (0, 0);
+        acquire.owed = 0;
+        acquire.promised = 0;
     }
 
     pub fn unsubscribe(&self, world: &mut World, who: u8) {

@@ -216,8 +216,12 @@ impl<'a> Rules<'a> {
         }
         let [asks, has_deadline] = facts.hold_armed;
         if world.timeouts > 0 && facts.phase == Phase::Held {
-            choices.extend(facts.is_unreported.then_some((Step::Timeout(who), false)));
-            choices.extend(has_deadline.then_some((Step::Deadline(who), false)));
+            if facts.is_unreported {
+                choices.push((Step::Timeout(who), false));
+            }
+            if has_deadline {
+                choices.push((Step::Deadline(who), false));
+            }
         }
         if world.timeouts > 0
             && matches!(
@@ -249,7 +253,9 @@ impl<'a> Rules<'a> {
         for timer in (0..REJOIN).filter(|timer| facts.armed[*timer]) {
             choices.push((Step::Timer(who, timer as u8), quiet));
         }
-        choices.extend(asks.then_some((Step::Ask(who), quiet)));
+        if asks {
+            choices.push((Step::Ask(who), quiet));
+        }
     }
 
     fn other_acts(&self, world: &World, who: u8, choices: &mut Vec<Choice>) {
@@ -276,8 +282,10 @@ impl<'a> Rules<'a> {
             return;
         }
         if self.case.other_counter {
-            let steps = [0, 1].map(|which| (Step::Counter(who, which), false));
-            return choices.extend(steps.into_iter().filter(|_| world.at(who).in_line));
+            if world.at(who).in_line {
+                choices.extend([0, 1].map(|which| (Step::Counter(who, which), false)));
+            }
+            return;
         }
         if world.at(who).subscribed {
             choices.push((Step::Garbage(who), false));
@@ -424,7 +432,8 @@ impl<'a> Rules<'a> {
             acquire.actor = DEAD;
             acquire.inbox.clear();
             acquire.replies.clear();
-            (acquire.owed, acquire.promised) = (0, 0);
+            acquire.owed = 0;
+            acquire.promised = 0;
             self.age(world, who);
             self.is_out(world, who);
         }

@@ -209,9 +209,12 @@ impl World {
     pub fn copy_from(&mut self, case: &Case, other: &Self) {
         let Self { crashes, timeouts, premature, noise, tickets, entries, acquires, foreign } =
             other;
-        (self.crashes, self.timeouts) = (*crashes, *timeouts);
-        (self.premature, self.noise) = (*premature, *noise);
-        (self.tickets, self.entries) = (*tickets, *entries);
+        self.crashes = *crashes;
+        self.timeouts = *timeouts;
+        self.premature = *premature;
+        self.noise = *noise;
+        self.tickets = *tickets;
+        self.entries = *entries;
         let used = case.plans.len();
         self.acquires[..used].copy_from_slice(&acquires[..used]);
         if case.foreign_member.is_some() {

@@ -112,7 +112,9 @@ impl World {
         .expect("the lock object is not in use");
         let me = &mut self.actors[actor];
         me.serial += 1;
-        (me.doing, me.deadline, me.cancelled) = (Doing::Acquiring(Job::Acquire(hold)), None, false);
+        me.doing = Doing::Acquiring(Job::Acquire(hold));
+        me.deadline = None;
+        me.cancelled = false;
         let serial = me.serial;
         self.stats.acquires += 1;
         self.trace(|| format!("actor {actor} wants lock {} {mode:?} {wait:?}", role.lock));
@@ -161,7 +163,8 @@ impl World {
             self.pump(host, line);
             return false;
         };
-        (me.attempt, me.line) = (join.attempt, line);
+        me.attempt = join.attempt;
+        me.line = line;
         for conn in place.conns.clone() {
             self.network[conn].patience = micros(patience);
         }
@@ -226,9 +229,10 @@ impl World {
 
     fn ends(&mut self, actor: usize, status: Status) {
         self.trace(|| format!("actor {actor} gives up: {status:?}"));
-        match is_about_time(status) {
-            true => self.stats.timeouts += 1,
-            false => self.stats.failures += 1,
+        if is_about_time(status) {
+            self.stats.timeouts += 1;
+        } else {
+            self.stats.failures += 1;
         }
         self.judge_failure(actor, status);
         self.judge.ended(actor, self.now);

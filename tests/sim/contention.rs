@@ -96,9 +96,11 @@ fn run(seed: u64, hosts: usize, roles: Vec<Role>, change: impl FnOnce(&mut Setup
 fn tries_beside_late_releases(seed: u64, mutant: Option<Mutant>) -> Option<String> {
     let roles = vec![role(Wait::Once, 300 * MS, SECOND); 6];
     let change = |setup: &mut Setup| {
-        (setup.latency, setup.mutant, setup.is_resp2) =
-            ((MS, 30 * MS), mutant, seed.is_multiple_of(3));
-        (setup.shares[0], setup.acquires_until) = (true, 30 * SECOND);
+        setup.latency = (MS, 30 * MS);
+        setup.mutant = mutant;
+        setup.is_resp2 = seed.is_multiple_of(3);
+        setup.shares[0] = true;
+        setup.acquires_until = 30 * SECOND;
     };
     run(seed, 3, roles, change).violation
 }

@@ -17,7 +17,9 @@ fn run(seed: u64, jumps: &[(i64, i64)], mutant: Option<Mutant>) -> Outcome {
     let mut dice = Dice::with_seed(seed);
     let mut setup = Setup::long_line(&mut dice);
     setup.actors.truncate(WRITERS);
-    setup.actors.iter_mut().for_each(|role| role.think = (0, MS));
+    for role in &mut setup.actors {
+        role.think = (0, MS);
+    }
     let setup =
         Setup { faults: Vec::new(), faults_until: 0, acquires_until: 4 * SECOND, mutant, ..setup };
     let mut world = World::new(setup, dice);

@@ -62,7 +62,11 @@ fn a_lock_does_not_stay_with_any_number_of_dead_waiters() {
             match seed % 3 {
                 0 => hosts.push(1),
                 1 => hosts.extend([1; 20]),
-                _ => (1..4).for_each(|part| hosts.insert(dead * part / 4, 1)),
+                _ => {
+                    for part in 1..4 {
+                        hosts.insert(dead * part / 4, 1);
+                    }
+                }
             }
             let death = QUEUED + dice.below(7 * SECOND);
             let planned = vec![(death, Fault::Vanish, 600 * SECOND)];

@@ -15,7 +15,8 @@ const SEEDS: u64 = 60;
 fn without_other_faults(dice: &mut Dice, echoes: Echoes) -> Setup {
     let mut setup = Setup::draw(dice);
     for role in &mut setup.actors {
-        (role.session, role.waits) = (Some(session(4 * SECOND, 0)), [Wait::Forever; 2]);
+        role.session = Some(session(4 * SECOND, 0));
+        role.waits = [Wait::Forever; 2];
     }
     Setup { echoes, faults: Vec::new(), latency: (100, 2 * MS), spike: None, ..setup }
 }

@@ -186,9 +186,13 @@ impl Judge {
 
     pub fn attempted(&mut self, actor: usize, id: HolderId, conn: usize, now: Moment) {
         if let Some(wait) = self.waits.get_mut(&actor) {
-            (wait.id, wait.conn) = (id, conn);
-            (wait.since, wait.overtaken) = (now, 0);
-            (wait.queued, wait.decided, wait.stepped_aside) = (false, false, false);
+            wait.id = id;
+            wait.conn = conn;
+            wait.since = now;
+            wait.overtaken = 0;
+            wait.queued = false;
+            wait.decided = false;
+            wait.stepped_aside = false;
         }
     }
 
@@ -230,7 +234,9 @@ impl Judge {
         self.must_not_wait_longer(actor, now);
         // Each grant ends an acquire before it begins a hold.
         let first = self.waits.values().map(|wait| wait.since).min();
-        if let Some(since) = first.filter(|_| self.holds.is_empty()) {
+        if let Some(since) = first
+            && self.holds.is_empty()
+        {
             self.longest_idle = self.longest_idle.max(now - since.max(self.freed_at));
         }
         self.waits.remove(&actor)

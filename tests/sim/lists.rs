@@ -130,7 +130,8 @@ fn few_of_the_processes_that_arrive_during_a_stall_fetch_a_full_list() {
 fn only_a_waiter_with_time_to_spare_puts_off_its_list_and_by_three_seconds_at_most() {
     fn waiter(dice: &mut Dice, wait: Wait, more: u64) -> Setup {
         let mut setup = silent_holder(dice, session(4 * SECOND, 500 * MS), 1, HELD, more);
-        (setup.actors[1].waits, setup.actors[1].think) = ([wait; 2], (MS, MS));
+        setup.actors[1].waits = [wait; 2];
+        setup.actors[1].think = (MS, MS);
         setup.actors[1].session = setup.actors[0].session;
         setup
     }
@@ -156,7 +157,8 @@ fn a_distant_waiter_passes_a_dead_host() {
         setup.actors[0].waits = [Wait::Forever; 2];
         // The second list of a shared connection takes two round trips, which is too long at this distance.
         setup.shares[0] = false;
-        (setup.actors[1].starts, setup.actors[1].session) = (4 * SECOND, setup.actors[0].session);
+        setup.actors[1].starts = 4 * SECOND;
+        setup.actors[1].session = setup.actors[0].session;
         Setup {
             latency: (300 * MS, 350 * MS),
             answer_timeout: 5 * SECOND,

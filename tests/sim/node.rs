@@ -269,8 +269,9 @@ impl Node {
         let count = &|channel: &[u8]| self.counted(channel) as u64;
         let mut data = Data { keys, reservations, published: Vec::new(), count };
         let reply = data.eval(self.engine, words);
-        let published = data.published;
-        (self.keys, self.reservations) = (data.keys, data.reservations);
+        let Data { keys, reservations, published, .. } = data;
+        self.keys = keys;
+        self.reservations = reservations;
         for (channel, payload) in published {
             self.publish_from(conn, &channel, &payload);
         }

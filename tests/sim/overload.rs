@@ -187,7 +187,9 @@ fn order_is_kept(
         setup.hosts = 8;
         setup.shares = vec![true; 8];
         setup.latency = (5 * MS, 5 * MS);
-        setup.planned.extend(is_dead.then_some((150 * MS, Fault::Vanish, 600 * SECOND)));
+        if is_dead {
+            setup.planned.push((150 * MS, Fault::Vanish, 600 * SECOND));
+        }
         setup.mutant = mutant;
     });
     let outcome = world.run();

@@ -43,7 +43,9 @@ impl World {
         let checked_leaves = self.node.leaves_of(hold.conn);
         let belief =
             Belief { actor, hold, conns, grace, until: self.now, told: None, checked_leaves };
-        self.must_be_member(&belief).into_iter().for_each(|what| self.judge.violates(what));
+        if let Some(what) = self.must_be_member(&belief) {
+            self.judge.violates(what);
+        }
         self.beliefs.push(belief);
     }
 
@@ -77,8 +79,8 @@ impl World {
     pub fn end_belief(&mut self, actor: usize) {
         let held_until = self.held_until(actor);
         for belief in self.beliefs.iter_mut().filter(|belief| belief.is_held_by(actor)) {
-            (belief.until, belief.told) =
-                (held_until.unwrap_or(belief.until.min(self.now)), Some(self.now));
+            belief.until = held_until.unwrap_or(belief.until.min(self.now));
+            belief.told = Some(self.now);
         }
     }
 

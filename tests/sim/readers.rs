@@ -82,7 +82,9 @@ fn the_tries_of_one_reader_pass_a_writer_that_has_died_with_a_crowd() {
         run(seed, |dice| {
             let mut setup = crowd(dice, 60, Wait::Forever, SECOND, 3 * SECOND);
             setup.shares[0] = false;
-            setup.actors[2..].iter_mut().for_each(|role| role.host = 0);
+            for role in &mut setup.actors[2..] {
+                role.host = 0;
+            }
             setup.actors[1].starts = SECOND;
             setup.actors[1].waits = [Wait::Once; 2];
             setup

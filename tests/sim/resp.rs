@@ -34,7 +34,9 @@ pub fn any(out: &mut Vec<u8>, reply: &Reply) {
         Reply::Text(text) => bulk(out, text),
         Reply::List(items) => {
             list(out, items.len() as i64);
-            items.iter().for_each(|item| any(out, item));
+            for item in items {
+                any(out, item);
+            }
         }
     }
 }

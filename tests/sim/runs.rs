@@ -118,7 +118,11 @@ fn run_many(
         }
     };
     let threads = thread::available_parallelism().map_or(1, usize::from);
-    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(work);
+        }
+    });
     let (done, sum, tightest) = sum.into_inner().unwrap();
     sum.report(done, begun.elapsed(), tightest);
     broken.into_inner().unwrap().map_or(Ok(()), Err)

@@ -40,7 +40,8 @@ pub fn session(timeout: Moment, grace: Moment) -> HoldTimeouts {
 /// Any failure, and most locks have one of two session timeouts.
 fn mixed_terms(dice: &mut Dice) -> Setup {
     let mut setup = Setup::draw(dice);
-    (setup.drifts, setup.delays_kills) = (true, dice.one_in(2));
+    setup.drifts = true;
+    setup.delays_kills = dice.one_in(2);
     setup.is_resp2 = setup.slowest() <= 5 * MS && dice.one_in(2);
     setup.shares.fill_with(|| dice.one_in(2));
     // A healthy network must be able to meet every deadline.
@@ -58,7 +59,8 @@ pub fn bad_network(dice: &mut Dice) -> Setup {
     let mut setup = mixed_terms(dice);
     setup.actors.truncate(6);
     for role in &mut setup.actors {
-        (role.lock, role.section) = (dice.index(2), (MS, dice.pick(&[100 * MS, 3 * SECOND])));
+        role.lock = dice.index(2);
+        role.section = (MS, dice.pick(&[100 * MS, 3 * SECOND]));
     }
     Setup {
         locks: 2,
@@ -122,7 +124,9 @@ fn hasty_waiters(dice: &mut Dice) -> Setup {
     let mut setup = one_holder(dice, session(4 * SECOND, 0), 5, 1_500 * MS);
     for role in &mut setup.actors[1..] {
         role.waits = [30 * MS, 100 * MS].map(|time| Wait::For(span(time)));
-        (role.reads, role.think, role.session) = (0, (0, 20 * MS), None);
+        role.reads = 0;
+        role.think = (0, 20 * MS);
+        role.session = None;
     }
     let planned = vec![(HELD, Crawl, FOR_GOOD)];
     Setup { latency: (100, 20 * MS), channel_waiters: 8, is_resp2: false, planned, ..setup }
@@ -206,8 +210,11 @@ fn dead_host_and_a_crowd(dice: &mut Dice) -> Setup {
     let mut setup = silent_holder(dice, session(SECOND, 500 * MS), waiters, HELD, 3 * SECOND);
     let timeout = dice.pick(&[30 * MS, 100 * MS, 300 * MS]);
     for (n, role) in (0..).zip(&mut setup.actors[1..]) {
-        (role.host, role.starts) = (1 + dice.index(hosts), HELD + n * timeout / waiters);
-        (role.reads, role.think, role.waits) = (0, (0, MS), [Wait::For(span(timeout)); 2]);
+        role.host = 1 + dice.index(hosts);
+        role.starts = HELD + n * timeout / waiters;
+        role.reads = 0;
+        role.think = (0, MS);
+        role.waits = [Wait::For(span(timeout)); 2];
         role.session = Some(session(SECOND, 0));
     }
     Setup { step: 250 * MS, ..setup }
@@ -217,10 +224,13 @@ fn dead_host_and_a_crowd(dice: &mut Dice) -> Setup {
 fn dead_host_and_passing_readers(dice: &mut Dice) -> Setup {
     let mut setup = silent_holder(dice, session(400 * MS, 0), 6, HELD, SECOND);
     setup.actors[0].reads = 0;
-    (setup.actors[1].reads, setup.actors[1].think) = (8, (100 * MS, 200 * MS));
+    setup.actors[1].reads = 8;
+    setup.actors[1].think = (100 * MS, 200 * MS);
     for role in &mut setup.actors[2..] {
-        (role.reads, role.waits) = (8, [5 * MS, 15 * MS].map(|time| Wait::For(span(time))));
-        (role.think, role.session) = ((5 * MS, 60 * MS), Some(session(200 * MS, 0)));
+        role.reads = 8;
+        role.waits = [5 * MS, 15 * MS].map(|time| Wait::For(span(time)));
+        role.think = (5 * MS, 60 * MS);
+        role.session = Some(session(200 * MS, 0));
     }
     Setup { latency: (MS, 3 * MS), unavailable: vec![200 * MS], shares: vec![true; 7], ..setup }
 }

@@ -230,7 +230,9 @@ fn the_scripts_that_no_run_needs_declare_their_keys() {
         run("anchor", "1 {1}portalock-master ab"),
         Reply::List(vec![text("ab"), Reply::Number(0)])
     );
-    (0..3).for_each(|_| drop(run("offer_turn", "1 turns events turn 2 2")));
+    for _ in 0..3 {
+        run("offer_turn", "1 turns events turn 2 2");
+    }
     assert_eq!(data.published.len(), 2);
 }
 
@@ -247,7 +249,9 @@ fn a_line_keeps_its_pace_and_its_cost_when_hashes_are_refused() {
                 ..Setup::long_line(&mut dice)
             };
             setup.actors.truncate(12);
-            setup.actors.iter_mut().for_each(|role| role.think = (0, MS));
+            for role in &mut setup.actors {
+                role.think = (0, MS);
+            }
             let mut world = World::new(setup, dice);
             world.node.scripts.fault = fault;
             let outcome = world.run();

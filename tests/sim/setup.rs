@@ -198,7 +198,9 @@ impl Setup {
     /// Readers and writers meet at a server that counts too high.
     pub fn miscounting(dice: &mut Dice) -> Self {
         let mut setup = Self::draw(dice);
-        setup.actors.iter_mut().for_each(|role| role.reads = dice.pick(&[0, 4, 8]));
+        for role in &mut setup.actors {
+            role.reads = dice.pick(&[0, 4, 8]);
+        }
         setup.miscounts = (1..=16).filter(|_| dice.one_in(3)).collect();
         setup.faults.clear();
         setup
@@ -223,8 +225,9 @@ impl Setup {
             .unwrap();
         let mut settings =
             Settings::new(names[role.lock].clone(), &options, span(self.answer_timeout));
-        (settings.timeouts, settings.step, settings.mutant) =
-            (self.timeouts(actor), span(self.step), self.mutant);
+        settings.timeouts = self.timeouts(actor);
+        settings.step = span(self.step);
+        settings.mutant = self.mutant;
         settings.timing.channel_waiters = self.channel_waiters;
         if self.varies_options {
             settings.timing.check_interval += Duration::from_micros(actor as u64);

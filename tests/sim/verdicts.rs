@@ -48,7 +48,8 @@ impl World {
         self.path_may_be_broken(actor);
         if matches!(self.setup.expected, Expected::PassedBy(at) if begun.at >= HELD && self.now <= at)
         {
-            (self.setup.expected, self.setup.acquires_until) = (Expected::Nothing, self.now);
+            self.setup.expected = Expected::Nothing;
+            self.setup.acquires_until = self.now;
         }
     }
 
@@ -248,8 +249,10 @@ impl World {
     }
 
     pub fn must_know_of_loss(&mut self, actor: usize, serial: u64, since: Moment, paused: Moment) {
-        let same = self.actors[actor].serial == serial;
-        let Some(hold) = self.judge.holds.get(&actor).copied().filter(|_| same) else { return };
+        if self.actors[actor].serial != serial {
+            return;
+        }
+        let Some(hold) = self.judge.holds.get(&actor).copied() else { return };
         let role = &self.setup.actors[actor];
         let paused_for = self.paused_for(role.host);
         if paused_for > paused {

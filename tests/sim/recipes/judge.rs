@@ -158,7 +158,9 @@ impl Judge {
         match error.status() {
             Status::Locked => {
                 self.refusals += 1;
-                self.doubtful.extend(acquire.blocked_at.is_none().then_some((thread, now)));
+                if acquire.blocked_at.is_none() {
+                    self.doubtful.push((thread, now));
+                }
             }
             Status::Timeout if self.plan.roles[thread].wait != Wait::Forever => {}
             Status::Invalid

@@ -50,7 +50,8 @@ fn recipes_keep_their_promises() {
     for seed in setting("PORTALOCK_SIM_SEED").map_or(all, |seed| seed..=seed) {
         let world = World::new(Plan::draw(seed)).run();
         world.trace(|| format!("{:?}", world.plan));
-        (grants, refusals) = (grants + world.judge.grants.len(), refusals + world.judge.refusals);
+        grants += world.judge.grants.len();
+        refusals += world.judge.refusals;
         violations.extend(world.judge.violation.map(|what| format!("seed {seed}: {what}")));
     }
     assert!(violations.is_empty(), "{violations:#?}");

@@ -65,7 +65,9 @@ impl World {
     pub fn new(plan: Plan) -> Self {
         let hosts: Vec<_> = plan.distances.iter().map(|_| Host::default()).collect();
         let mut node = Node::default();
-        (node.engine, node.replication_id, node.uptime) = (plan.engine, 1, UPTIME / SECOND);
+        node.engine = plan.engine;
+        node.replication_id = 1;
+        node.uptime = UPTIME / SECOND;
         Self {
             dice: Dice::with_seed(plan.seed),
             now: 0,
@@ -165,7 +167,9 @@ impl World {
             Fault::Reset(host) => {
                 self.network.reset(&mut self.node, |conn| conn.host == host);
                 if !self.plan.reconnects {
-                    self.threads_of(host).into_iter().for_each(|thread| self.judge.ended(thread));
+                    for thread in self.threads_of(host) {
+                        self.judge.ended(thread);
+                    }
                 }
             }
             Fault::Stop(host, time) => {

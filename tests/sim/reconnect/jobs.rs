@@ -67,14 +67,16 @@ impl Thread {
         options.fencing(setting.fences).reconnect(setting.reconnects).linger(setting.lingers);
         options.unavailable_timeout(span(TIMEOUT / 2)).unwrap();
         options.hold_at_most(span(plan.hold_limit)).unwrap();
-        match setting.is_command {
-            true => options.expect_periods(),
-            false => options.hold_at_least(span(setting.period)).unwrap(),
-        };
+        if setting.is_command {
+            options.expect_periods();
+        } else {
+            options.hold_at_least(span(setting.period)).unwrap();
+        }
         let mut settings =
             Settings::new(Arc::new(Names::new(LOCK).unwrap()), &options, span(2 * TIMEOUT));
-        (settings.timeouts, settings.mutant, settings.timing.channel_waiters) =
-            (setting.timeouts(), plan.mutant(), 2);
+        settings.timeouts = setting.timeouts();
+        settings.mutant = plan.mutant();
+        settings.timing.channel_waiters = 2;
         Self {
             machine: Machine::new(settings),
             status: HoldStatus::default(),
@@ -138,10 +140,10 @@ impl World {
             }
             Doing::Storing if is_over => return self.give_up(actor),
             Doing::Storing if self.machine(actor).period_storage().is_some() => {
-                match self.is_held(actor) {
-                    true => self.start_job(actor),
-                    false => return self.give_up(actor),
+                if !self.is_held(actor) {
+                    return self.give_up(actor);
                 }
+                self.start_job(actor)
             }
             Doing::Hesitating { until } if until <= now || is_over => return self.give_up(actor),
             Doing::Holding { until, .. } if until <= now || is_over => {
@@ -176,7 +178,8 @@ impl World {
         })
         .expect("the lock object is not in use");
         let thread = self.thread(actor);
-        (thread.attempt, thread.mode) = (AttemptId { hold, number: 0 }, mode);
+        thread.attempt = AttemptId { hold, number: 0 };
+        thread.mode = mode;
         let closes_in =
             if self.varies(8) { self.dice.skewed(1, 1_000) * MS } else { Moment::MAX / 2 };
         Doing::Acquiring { since: self.now, closes_at: self.now + closes_in }
@@ -326,7 +329,8 @@ impl World {
         match *event {
             RequestEvent::Granted { id, .. } => {
                 let thread = self.thread(actor);
-                (thread.entry, thread.granted_by) = (Some(id), master);
+                thread.entry = Some(id);
+                thread.granted_by = master;
                 if period > 0 {
                     self.judge.periods.granted(hold, mode, id, period, self.now);
                 }
@@ -364,7 +368,7 @@ impl World {
             Notice::Renewed(at) if self.is_held(actor) => {
                 let is_later =
                     self.processes[host].clock.true_span(at.since_boot()) > held_since + 2 * MS;
-                if let Some(master) = self.master_of(actor).filter(|_| is_later) {
+                if is_later && let Some(master) = self.master_of(actor) {
                     self.judge.periods.stored(hold, self.masters.all[master].data);
                 }
             }

@@ -49,7 +49,9 @@ impl World {
     }
 
     pub fn pass(&mut self, span: Moment) {
-        (0..span / MS).for_each(|_| self.step());
+        for _ in 0..span / MS {
+            self.step();
+        }
     }
 
     /// Promotes a replica that has not received the reservation. The new connections of this host lead to it.

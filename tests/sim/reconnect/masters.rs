@@ -92,7 +92,8 @@ impl Servers for Masters {
 impl Masters {
     pub fn new(clock: Clock, engine: Engine, is_cluster: bool) -> Self {
         let mut node = Node::default();
-        (node.engine, node.has_stood) = (engine, is_cluster.then_some(false));
+        node.engine = engine;
+        node.has_stood = is_cluster.then_some(false);
         node.reservations.texts.insert("portalock-master".into(), format!("{:040x} 0", 0).into());
         let first = Server {
             node,
@@ -144,16 +145,22 @@ impl Masters {
     /// Lets the present master load the data of the server before it, until this time.
     pub fn load(&mut self, from: usize, until: Moment) {
         let (latest, old) = (self.latest(), &self.all[from]);
-        let (kept, data) = ((old.node.reservations.clone(), old.node.keys.clone()), old.data);
+        let (reservations, keys) = (old.node.reservations.clone(), old.node.keys.clone());
+        let data = old.data;
         let new = &mut self.all[latest];
-        ((new.node.reservations, new.node.keys), new.data, new.loads_until) = (kept, data, until);
+        new.node.reservations = reservations;
+        new.node.keys = keys;
+        new.data = data;
+        new.loads_until = until;
     }
 
     /// Promotes a replica that has the data of so many copies ago. Returns its address.
     pub fn promote(&mut self, lag: usize, now: Moment) -> usize {
         let mut node = Node::default();
-        (node.reservations, node.keys) =
+        let (reservations, keys) =
             self.copies.get(lag).or(self.copies.back()).cloned().unwrap_or_default();
+        node.reservations = reservations;
+        node.keys = keys;
         self.former = Some(std::mem::replace(&mut self.address, self.all.len()));
         self.add(node, 0, now);
         let node = &mut self.all[self.address].node;
@@ -171,7 +178,8 @@ impl Masters {
     }
 
     fn add(&mut self, mut node: Node, started: Moment, up_at: Moment) {
-        (node.engine, node.replication_id) = (self.all[0].node.engine, self.all.len() as u64);
+        node.engine = self.all[0].node.engine;
+        node.replication_id = self.all.len() as u64;
         // Only a server that has just started is a master without an election.
         node.has_stood = self.all[0].node.has_stood.map(|_| started == 0);
         node.shift = (started > 0).then_some(Shift::LoadedFile);

@@ -148,7 +148,9 @@ fn reservations_keep_their_promises_with_max_pause() {
         use Fault::*;
         let faults = [Failover, Failback, Restart, RestartOfSentinel, Partition, Pause, Crash];
         let mut plan = Plan::draw(seed, Some(&faults), slip);
-        plan.hosts.iter_mut().for_each(|host| host.max_pause = 5);
+        for host in &mut plan.hosts {
+            host.max_pause = 5;
+        }
         set_max_pause(&mut plan, 0, 5);
         plan
     };

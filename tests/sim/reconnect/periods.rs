@@ -68,7 +68,9 @@ impl Periods {
     /// Notes a grant, also one that its program will never see.
     pub fn granted(&mut self, hold: u64, mode: Mode, member: HolderId, span: Moment, now: Moment) {
         // The next hold on a shared connection can have the same id.
-        self.all.values_mut().for_each(|old| old.members.retain(|id| *id != member));
+        for old in self.all.values_mut() {
+            old.members.retain(|id| *id != member);
+        }
         let (members, job) = (vec![member], Job::Undecided);
         self.all.insert(hold, Period { mode, members, granted: now, span, job, stored_in: None });
     }
@@ -84,7 +86,8 @@ impl Periods {
 
     pub fn starts(&mut self, hold: u64, kept: &Kept, now: Moment) -> Option<String> {
         let own = self.all.get_mut(&hold)?;
-        (own.job, self.started) = (Job::Started, self.started + 1);
+        own.job = Job::Started;
+        self.started += 1;
         let mode = own.mode;
         let runs = |old: &Period| {
             let is_promised = old.stored_in == Some(kept.data) && self.flushed < Some(old.granted);
@@ -99,7 +102,8 @@ impl Periods {
 
     pub fn is_unused(&mut self, hold: u64, now: Moment) {
         if let Some(period) = self.all.get_mut(&hold).filter(|its| its.job == Job::Undecided) {
-            (period.job, self.unused) = (Job::Unused(now), self.unused + 1);
+            period.job = Job::Unused(now);
+            self.unused += 1;
         }
     }
 

@@ -234,7 +234,8 @@ impl Plan {
             hold_limit: 0,
         };
         if plan.faults.contains(&FalselyFixed) {
-            (plan.is_fixed, plan.hides_replication_id) = (true, false);
+            plan.is_fixed = true;
+            plan.hides_replication_id = false;
         }
         if let [Scene(scene)] = plan.faults[..] {
             scene.set(&mut plan);
@@ -250,16 +251,23 @@ impl Plan {
             || !dice.one_in(4)
                 && !matches!(faults[..], [Fault::Scene(Scene::EndedPause | Scene::Visitor)]);
         if only.is_none() && !matches!(faults[..], [] | [Fault::Scene(_)]) {
-            faults.extend(dice.one_in(2).then_some(Fault::Evict));
+            if dice.one_in(2) {
+                faults.push(Fault::Evict);
+            }
             // The sentinels of this world do not follow a restart.
             let loads = has_periods && plan.topology == Topology::Single && dice.one_in(2);
-            faults.extend(loads.then_some(Fault::Loading));
+            if loads {
+                faults.push(Fault::Loading);
+            }
         }
-        for host in plan.hosts.iter_mut().filter(|_| has_periods) {
-            host.period = dice.pick(&[200 * MS, SECOND, 3 * SECOND]);
-            host.is_command =
-                !host.reconnects && faults.contains(&Fault::Loading) || dice.one_in(2);
-            (host.lingers, host.fences) = (dice.one_in(2), dice.one_in(2));
+        if has_periods {
+            for host in &mut plan.hosts {
+                host.period = dice.pick(&[200 * MS, SECOND, 3 * SECOND]);
+                host.is_command =
+                    !host.reconnects && faults.contains(&Fault::Loading) || dice.one_in(2);
+                host.lingers = dice.one_in(2);
+                host.fences = dice.one_in(2);
+            }
         }
         plan.longest_section = plan.longest_section.min(SECOND);
         plan

@@ -113,10 +113,11 @@ impl Process {
 
     fn turn_to(&mut self, master: usize) {
         self.master = master;
-        self.lines
-            .iter_mut()
-            .filter(|line| line.master != master)
-            .for_each(|line| line.session.end_as_demoted());
+        for line in &mut self.lines {
+            if line.master != master {
+                line.session.end_as_demoted();
+            }
+        }
     }
 
     fn line(&mut self, number: usize) -> Option<&mut Line> {
@@ -161,10 +162,11 @@ impl World {
         self.check_master(host);
         self.ask_beliefs(host);
         let Process { lines, setting, .. } = &mut self.processes[host];
-        lines
-            .iter_mut()
-            .filter(|line| !setting.shares && line.session.is_idle())
-            .for_each(|line| line.session.close());
+        for line in lines.iter_mut() {
+            if !setting.shares && line.session.is_idle() {
+                line.session.close();
+            }
+        }
         lines.retain(|line| line.session.is_open() || line.session.next_timer().is_some());
     }
 
@@ -204,8 +206,9 @@ impl World {
         }
         process.lines.clear();
         process.orphans.clear();
-        (process.votes, process.epoch, process.asks_at) =
-            (votes(&self.plan, process.setting), 0, 0);
+        process.votes = votes(&self.plan, process.setting);
+        process.epoch = 0;
+        process.asks_at = 0;
         process.times = Arc::default();
         process.master_check = Arc::default();
         process.check_reply = None;
@@ -228,7 +231,10 @@ impl World {
     /// Notes that a failure has ended the connections of a process.
     pub fn severed(&mut self, host: usize) {
         let process = &mut self.processes[host];
-        for thread in process.threads.iter_mut().filter(|_| !process.setting.reconnects) {
+        if process.setting.reconnects {
+            return;
+        }
+        for thread in &mut process.threads {
             thread.is_severed = true;
             self.judge.ended(thread.attempt.hold);
         }

@@ -76,8 +76,8 @@ impl Scene {
             Self::SkippedTerm => vec![usual, Setting { begins_at: SECOND, ..other }],
         };
         if self == Self::SkippedTerm {
-            (plan.topology, plan.overlap) =
-                (Topology::Sentinels, VOUCHES_FOR.as_micros() as Moment);
+            plan.topology = Topology::Sentinels;
+            plan.overlap = VOUCHES_FOR.as_micros() as Moment;
         }
         let is_calm = matches!(self, Self::Visitor | Self::Backup);
         plan.weather = if is_calm { Weather::Calm } else { Weather::Storm };
@@ -141,7 +141,9 @@ impl World {
             }
             Scene::Backup => self.masters.all[master].node.replication_id += 1,
             Scene::TriesInPause => {
-                (0..self.processes.len()).for_each(|host| self.crash(host));
+                for host in 0..self.processes.len() {
+                    self.crash(host);
+                }
                 self.replace(now + 900 * MS, false);
                 return 3 * SECOND;
             }

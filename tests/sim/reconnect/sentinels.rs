@@ -53,7 +53,8 @@ impl Sentinels {
                     sentinel.since = Some(now);
                 }
                 has_news |= sentinel.names != self.latest;
-                (sentinel.names, sentinel.is_alone) = (self.latest, false);
+                sentinel.names = self.latest;
+                sentinel.is_alone = false;
             }
         }
         has_news
@@ -65,7 +66,9 @@ impl Sentinels {
 
     /// Delays the news of the failover, and cuts the largest minority off with some of the hosts.
     pub fn lag(&mut self, hosts: usize, dice: &mut Dice, now: Moment) {
-        self.all.iter_mut().for_each(|sentinel| sentinel.hears_at = now + dice.skewed(0, 500 * MS));
+        for sentinel in &mut self.all {
+            sentinel.hears_at = now + dice.skewed(0, 500 * MS);
+        }
         let hosts = (0..hosts).filter(|_| dice.one_in(2)).collect();
         let (count, first) = (self.all.len(), dice.below(self.all.len() as u64) as usize);
         let few = (first..first + count / 2).map(|at| at % count).collect();
@@ -86,7 +89,8 @@ impl Sentinels {
     pub fn restart(&mut self, dice: &mut Dice, now: Moment) {
         let (any, is_alone) = (vec![dice.below(self.all.len() as u64) as usize], dice.one_in(2));
         for &at in self.island.as_ref().map_or(&any, |(few, ..)| few) {
-            (self.all[at].since, self.all[at].is_alone) = (Some(now), is_alone);
+            self.all[at].since = Some(now);
+            self.all[at].is_alone = is_alone;
         }
     }
 

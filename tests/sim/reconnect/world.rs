@@ -96,9 +96,13 @@ impl World {
             self.next_fault = self.now + self.mishap();
         }
         if self.sentinels.advance(self.now) {
-            self.processes.iter_mut().for_each(|process| process.asks_at = 0);
+            for process in &mut self.processes {
+                process.asks_at = 0;
+            }
         }
-        (0..self.processes.len()).for_each(|host| self.work(host));
+        for host in 0..self.processes.len() {
+            self.work(host);
+        }
         self.carry();
         self.judge.look(self.processes.iter().any(Process::is_busy), self.now);
         self.look_for_unused_periods();
@@ -171,8 +175,11 @@ impl World {
         self.sever(|conn| conn.server == master, tells);
         self.masters.all[master].up_at = Moment::MAX;
         self.masters.replace(up_by.min(self.now + TIMEOUT / 5), is_old);
-        let on_it = self.processes.iter_mut().filter(|process| process.master == master);
-        on_it.for_each(|process| process.master = self.masters.latest());
+        for process in &mut self.processes {
+            if process.master == master {
+                process.master = self.masters.latest();
+            }
+        }
     }
 
     fn fail_over(&mut self, goes_back: bool) {
@@ -207,8 +214,10 @@ impl World {
         let hosts: Vec<_> = (0..self.processes.len()).filter(can_fail).collect();
         // Failures of holders matter most.
         let holder = hosts.iter().copied().find(|host| self.processes[*host].holds());
-        let host =
-            holder.filter(|_| !self.dice.one_in(4)).unwrap_or_else(|| self.dice.pick(&hosts));
+        let host = match holder {
+            Some(holder) if !self.dice.one_in(4) => holder,
+            _ => self.dice.pick(&hosts),
+        };
         self.trace(|| format!("FAULT {fault:?} of host {host} until {} ms", until / MS));
         let cuts_off = [Fault::Crash, Fault::Partition, Fault::Failover, Fault::Failback];
         self.judge.periods.failure(until + self.plan.overlap, cuts_off.contains(&fault));
@@ -243,15 +252,20 @@ impl World {
                 self.judge.periods.flush(now);
             }
             Fault::Evict => {
-                (0..self.processes.len()).for_each(|host| self.evict(host));
-                let hashes = self.masters.all[master].node.reservations.hashes.values_mut();
-                hashes.for_each(|hash| _ = hash.fields.remove(&b"period"[..]));
+                for host in 0..self.processes.len() {
+                    self.evict(host);
+                }
+                for hash in self.masters.all[master].node.reservations.hashes.values_mut() {
+                    hash.fields.remove(&b"period"[..]);
+                }
                 self.judge.periods.flush(now);
             }
             Fault::Loading => {
                 self.replace(now, false);
                 self.masters.load(master, until);
-                (0..self.processes.len()).for_each(|host| self.severed(host));
+                for host in 0..self.processes.len() {
+                    self.severed(host);
+                }
             }
             Fault::RefuseClaims => self.masters.all[master].refuses_until = until,
             Fault::Restart | Fault::Election => self.replace(until, fault != Fault::Restart),
@@ -263,16 +277,19 @@ impl World {
                 self.replace(until, true);
                 let master = self.masters.latest();
                 let node = &mut self.masters.all[master].node;
-                (node.has_stood, node.shift) = (Some(false), Some(Shift::TookOver));
+                node.has_stood = Some(false);
+                node.shift = Some(Shift::TookOver);
             }
             Fault::Failover | Fault::Failback => self.fail_over(fault == Fault::Failback),
             Fault::RestartOfSentinel => self.sentinels.restart(&mut self.dice, now),
         }
-        match is_mild {
-            true => 2 * TIMEOUT + self.plan.overlap,
+        if is_mild {
+            2 * TIMEOUT + self.plan.overlap
+        } else if self.dice.one_in(2) {
             // The next one meets what this one has left.
-            false if self.dice.one_in(2) => until - now,
-            false => self.dice.skewed(10 * MS, 3 * SECOND),
+            until - now
+        } else {
+            self.dice.skewed(10 * MS, 3 * SECOND)
         }
     }
 }

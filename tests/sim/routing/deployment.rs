@@ -113,7 +113,8 @@ impl Deployment {
     /// The old master goes on serving its clients, as if the sentinels could not reach it.
     pub fn fail_over(&mut self, name: usize) {
         for sentinel in &mut self.sentinels {
-            (sentinel.name, sentinel.server) = (name, self.records[name]);
+            sentinel.name = name;
+            sentinel.server = self.records[name];
             sentinel.epoch += 1;
         }
     }

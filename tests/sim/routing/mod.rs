@@ -97,7 +97,8 @@ fn a_stalled_master_delays_a_new_connection_to_another_by_100_ms_at_most() {
 fn one_failed_acquire_is_enough_to_find_the_successor_of_a_stalled_master() {
     check(Cluster, |world| {
         time_acquire(world, 0);
-        (world.deployment.servers[0], world.deployment.slots[0]) = (Silent, 3);
+        world.deployment.servers[0] = Silent;
+        world.deployment.slots[0] = 3;
         assert_eq!(world.acquire(0, 300 * MS).or_else(|| world.acquire(0, 300 * MS)), Some(3));
     });
 }
@@ -140,7 +141,9 @@ fn has_no_majority(world: &World) -> bool {
 
 fn roll_out_announced_names(world: &mut World) {
     let before = world.dice.one_in(2);
-    world.deployment.sentinels.iter_mut().for_each(|sentinel| sentinel.announces_name = before);
+    for sentinel in &mut world.deployment.sentinels {
+        sentinel.announces_name = before;
+    }
     hold_with_votes(world);
     let mut order = [0, 1, 2];
     world.dice.shuffle(&mut order);
@@ -170,7 +173,9 @@ fn a_dns_outage_ends_no_hold_while_the_sentinels_spell_the_master_differently() 
 #[test]
 fn votes_for_an_address_do_not_follow_a_name_to_another_server() {
     check(Sentinels, |world| {
-        world.deployment.sentinels[1..].iter_mut().for_each(|one| one.announces_name = false);
+        for one in &mut world.deployment.sentinels[1..] {
+            one.announces_name = false;
+        }
         hold_with_votes(world);
         world.deployment.records[0] = 1;
         assert!(world.reaches(2 * POLL, is_lost));
@@ -197,7 +202,9 @@ fn an_idle_client_asks_sentinels_without_a_majority_less_often() {
         world.request(None, reserves);
         world.run_for(POLL);
         let healthy = world.deployment.sentinels;
-        world.deployment.sentinels[..2].iter_mut().for_each(|one| one.health = Refusing);
+        for one in &mut world.deployment.sentinels[..2] {
+            one.health = Refusing;
+        }
         world.deployment.sentinels[2].sees_majority = false;
         world.run_for(3 * SECOND);
         let before = world.workers.questions;
@@ -292,12 +299,16 @@ fn without_dns_a_failover_ends_a_hold_one_question_later() {
 fn a_hold_ends_when_the_sentinels_are_cut_off_or_silent() {
     check(Sentinels, |world| {
         hold(world);
-        world.deployment.sentinels.iter_mut().for_each(|sentinel| sentinel.sees_majority = false);
+        for sentinel in &mut world.deployment.sentinels {
+            sentinel.sees_majority = false;
+        }
         assert!(world.reaches(POLL + 2 * PATIENCE, is_lost));
     });
     check(Sentinels, |world| {
         hold(world);
-        world.deployment.sentinels.iter_mut().for_each(|sentinel| sentinel.health = Silent);
+        for sentinel in &mut world.deployment.sentinels {
+            sentinel.health = Silent;
+        }
         assert!(!world.reaches(DOWN_AFTER - POLL, is_lost));
         assert!(world.reaches(POLL, is_lost));
     });
@@ -366,12 +377,18 @@ fn disturb(world: &mut World) {
     match dice.below(8) {
         0 => deployment.dns = health,
         1 => sentinel.sees_majority ^= true,
-        2 => (sentinel.name, sentinel.epoch) = (server, dice.below(4)),
+        2 => {
+            sentinel.name = server;
+            sentinel.epoch = dice.below(4);
+        }
         3 => {
             deployment.fail_over(server);
             deployment.slots[dice.index(MASTERS)] = server;
         }
-        _ => (sentinel.health, deployment.servers[server]) = (health, health),
+        _ => {
+            sentinel.health = health;
+            deployment.servers[server] = health;
+        }
     }
 }
 

@@ -344,7 +344,8 @@ impl Driver for World {
         }
         let id = pooled.unwrap_or_else(|| self.connect(lock));
         let connection = self.connections.get_mut(&id).unwrap();
-        (connection.lock, connection.is_pooled) = (lock, false);
+        connection.lock = lock;
+        connection.is_pooled = false;
         let Lock { machine, server, .. } = &mut self.locks[lock];
         *server = server_at(&connection.address);
         machine.joins_on(join, id);
