@@ -24,7 +24,7 @@ module Portalock
     # {Lock#verify} for all locks.
     def verify(...) = @locks.map { |lock| lock.verify(...) }.last
 
-    # {Lock#certain_for} of the lock that is certain for the shortest time.
+    # {Lock#certain_for} of the lock that is certain for the shortest time, or nil unless all locks are held.
     def certain_for = @locks.map(&:certain_for).then { |times| times.min if times.all? }
 
     # {Lock#on_lost} for all locks.

@@ -8,8 +8,9 @@ module Portalock
   # taken, even after its job has ended.
   # @api private
   class JobPlace
-    # For how many seconds a job that does not wait for a place tries to reach the lock server. After that the job is
-    # enqueued again.
+    # For how many seconds a job that does not wait for a place tries to reach the lock server. The limit's +timeout+
+    # replaces this, unless the limit has <tt>on_conflict: :wait</tt>. {KeptPeriod} also waits this long for a list of
+    # holders.
     PATIENCE = 5
     # Matches the end of a holder's label, and captures the id of the job that holds the place.
     JOB = /\bjob (\S+)\z/

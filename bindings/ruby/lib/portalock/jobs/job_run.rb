@@ -8,7 +8,8 @@ require_relative "overrun"
 
 module Portalock
   # One execution of a job with limits. The job either gets a place under each limit and runs, or is *put off* (parked
-  # or enqueued again, to run later), or is discarded.
+  # or enqueued again, to run later), or is discarded. If it cannot be put off, it tries again in its thread. An error
+  # that a later try cannot mend is raised, and so is an outage of the lock server if a caller waits for the job.
   #
   # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
   # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
@@ -128,8 +129,8 @@ module Portalock
       raise Conflict.new(place, e)
     end
 
-    # Yields under the lock of this place. Only a failure to acquire this lock becomes a Conflict. Errors of the job
-    # itself are raised unchanged, even if they come from other locks that the job uses.
+    # Yields under the lock of this place. A failure to acquire this lock becomes a Conflict if a later try may succeed.
+    # Errors of the job itself are raised unchanged, even if they come from other locks that the job uses.
     def within(place)
       stage = :waiting
       Portalock.use(place.lock(client, @job, wait_for(place))) do |lock|

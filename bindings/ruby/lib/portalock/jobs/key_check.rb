@@ -22,7 +22,7 @@ module Portalock
       attr_reader :checked
     end
 
-    # @param places [Array<JobPlace>] the job's limits with the lock names that these arguments gave
+    # @param places [Array<JobPlace>] one for each limit of the job, with the lock name computed from these arguments
     def initialize(job, arguments, places)
       @job = job
       @arguments = Delivery.copy(arguments) unless checked?

@@ -31,14 +31,14 @@ module Portalock
     # @return [JobPlace, nil] the place for which this job was called, that is, chosen from the parked jobs to run next
     attr_reader :called_for
 
-    # For a called job that has ended before it reached {SidekiqMiddleware}: calls the next parked job instead. The line
-    # would otherwise wait for the ended job to start.
+    # Calls the next parked job if this payload belongs to a called job that has ended before it reached
+    # {SidekiqMiddleware}. The line would otherwise wait for the ended job to start.
     def self.abandon(payload, queue)
       new(payload, ParkingScript.text(queue.to_s)).leave_former_line if payload[ParkingLine::LINE]
     end
 
-    # Like Sidekiq, this also counts an error that the job has raised with Sidekiq::Shutdown among its causes.
-    # @return [Boolean] whether this error is an interruption, after which Sidekiq enqueues the job again
+    # @return [Boolean] whether this error is an interruption, after which Sidekiq enqueues the job again. As in
+    #   Sidekiq, an error also counts if Sidekiq::Shutdown is among its causes
     def self.interruption?(error)
       iteration?(error) || Enumerator.produce(error) { _1&.cause }.first(16).any?(::Sidekiq::Shutdown)
     end
@@ -86,8 +86,9 @@ module Portalock
     # Leaves the line that has called this job, and lets that line call the next parked job instead.
     def leave = quit(calls: true)
 
-    # Calls the next parked job of the line that this job comes from, if this job will take no place there. That happens
-    # if its limit was changed or removed, or if it has ended before its limits were applied.
+    # Leaves the line in which this job was parked, if the job will take no place there. That happens if its limit was
+    # changed or removed, or if it has ended before its limits were applied. If that line had called this job, it calls
+    # the next parked job instead.
     def leave_former_line
       return unless @former
 
@@ -96,12 +97,13 @@ module Portalock
       safely { line.call if line.leave(@turn) }
     end
 
-    # Yields to run the job, and then calls the next parked job for each place. The call comes before the release.
-    # Otherwise {ParkingWatch} could see the free place first, and call a second job for it.
+    # Yields to run the job. Afterwards {#call_next} calls the next parked jobs, unless this job was interrupted and
+    # keeps its turn. That happens before the places are released. Otherwise {ParkingWatch} could see a free place
+    # first, and call a second job for it.
     def running(places, &)
       quit
       leave_former_line
-      # A shared place has room for more readers, so call the next parked job now. It may be a reader too.
+      # Several jobs can hold a lock in shared mode at once, so call the next parked job now. It may want that mode too.
       places.select(&:shared?).each { |place| safely { line(place).call } }
       began = now
       RunningJobs.track(self, &)
@@ -157,8 +159,9 @@ module Portalock
 
     def keep_places(places) = places.each { |place| safely { line(place).interrupt(@turn, jid) } }
 
-    # Returns whether the error is an interruption. Sidekiq pushes the live payload of an interrupted iterable job to
-    # the end of the queue, so this changes that payload to keep the job's turn.
+    # Returns whether the error is an interruption. When an iterable job is interrupted, Sidekiq pushes its payload
+    # (+@live+) to the end of the queue. So this adds the job's turn and line to that payload, and {Reparking} parks it
+    # in its old position instead.
     def prepare_return(error)
       @live.replace(in_own_turn(@payload.merge(STARTED => true, "queue" => @queue))) if Parking.iteration?(error)
       Parking.interruption?(error)
@@ -218,8 +221,8 @@ module Portalock
     def store(place, moved: false)
       # The place may have become free since the job tried to get it, so the line may need a review at once.
       if line(place).park(moved ? @payload.merge(MOVED => true) : @payload, @turn)
-        # A period keeps a place taken without occupying a worker's thread, so new lines with periods can arise faster
-        # than the one thread of {ParkingWatch} can review them. So the job's own thread reviews such a line.
+        # Jobs with periods can end quickly and still leave their places taken, so they can create new lines faster than
+        # the one thread of {ParkingWatch} can review them. So the job's own thread reviews such a line.
         place.period.positive? ? ParkingWatch.look_at(line(place)) : ParkingWatch.wake
       end
       true

@@ -17,13 +17,13 @@ module Portalock
     TURN = "portalock_turn"
     LINE = "portalock_line"
     SINCE = "portalock_since"
-    # A reply within this many seconds shows that the request was sent only once, because every Redis client waits
-    # longer before it repeats a request.
+    # If Sidekiq's Redis answers a request within this many seconds, no earlier copy of the request has timed out and is
+    # still on its way, because Redis clients wait longer than this for a reply.
     QUICK = 0.1
     private_constant :QUICK
 
-    # Takes the lines whose next review or check is due, so that no other worker handles them at the same time. A line
-    # is *resting* while periods occupy all its places, and no job runs in them.
+    # Takes a batch of the lines whose next review or check is due, so that other workers leave them alone for a while.
+    # A line is *resting* while periods occupy all its places, and no job runs in them.
     # @return [Array] the lines to review, the resting lines whose periods have to be checked, and the seconds until the
     #   next review, if one is planned
     def self.due
@@ -71,7 +71,8 @@ module Portalock
     # @return [Boolean] whether this line had called that job
     def leave(turn) = run("leave", turn) == 1
 
-    # Chooses the next parked job to run, and moves it towards the front of its Sidekiq queue.
+    # Chooses the next parked job to run, and moves it towards the front of its Sidekiq queue. Calls no job if the line
+    # already expects one called job to start for each place.
     def call = run("call")
 
     # Plans a review of this line in this many seconds at the latest.
@@ -88,7 +89,8 @@ module Portalock
     # Begins a review: moves the jobs' times in Sidekiq's schedule forward before they come due, and stops waiting for
     # called jobs that were lost with their workers.
     # @return [Array] the names of the queues in which called jobs do not start. If another job could be called, the
-    #   number of places and the line's version follow. The array is empty if the line has no jobs left
+    #   number of places and the line's *version*, a counter of its changes, follow. The array is empty if the line has
+    #   no jobs left
     def review(uptime) = run("review", uptime: (uptime * 1000).round)
 
     # Calls parked jobs for the +free+ places, unless the line has changed since {#review} returned this +version+.

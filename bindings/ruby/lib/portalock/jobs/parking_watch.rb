@@ -18,7 +18,7 @@ module Portalock
   # @api private
   module ParkingWatch
     # The longest sleep, in seconds, before the thread asks again which lines are due: BUSY while jobs are parked, and
-    # IDLE while none are.
+    # IDLE while none are, or after that question has failed.
     BUSY = 0.1
     IDLE = 0.5
     # For how many seconds a count of free places waits for the holders to answer.
@@ -49,9 +49,10 @@ module Portalock
         end
       end
 
-      # Reviews a line in the calling thread.
-      # @return [String, nil] the line's version for {ParkingLine#settle} if a holder is silent, or else nil. Only the
-      #   background thread goes on to deal with such a holder
+      # Reviews a line in the calling thread. If a holder is silent, the free places cannot be counted, and the review
+      # stays unfinished. The background thread finishes such a review in {round}, and other callers ignore the result.
+      # @return [String, nil] nil unless a holder is silent. In that case, the line's *version*: a counter of its
+      #   changes, by which {ParkingLine#settle} notices that the line has changed since the review began
       def look_at(line) = safely { review(line) }
 
       private
@@ -87,15 +88,15 @@ module Portalock
         end
       end
 
-      # Reviews the lines in parallel, because each silent holder costs the full PATIENCE. Returns the lines that have
-      # silent holders, with their versions.
+      # Reviews the lines in parallel, because each review waits for PATIENCE seconds if a holder is silent. Returns a
+      # hash of the lines that have silent holders, each with the result of {look_at}.
       def look_at_all(lines)
         others = lines.drop(1).map { |line| Thread.new { look_at(line) } }
         lines.zip([look_at(lines.first), *others.map(&:value)]).to_h.compact
       end
 
-      # Plans a review if periods no longer occupy all places of this line. An operator may have ended a period early
-      # with <tt>portalock evict</tt>.
+      # Plans a review if periods no longer occupy all places of this line, or if a holder is silent. An operator may
+      # have ended a period early with <tt>portalock evict</tt>.
       def check(line)
         found = count(line.name, line.places)
         line.wake if found && !found[:rests]
@@ -117,9 +118,10 @@ module Portalock
         version
       end
 
-      # Asks the lock server how many places are free. Returns nil while that server fails. The thread then still has to
-      # keep the parked jobs of all lines from coming due in Sidekiq's schedule. So after a failure this asks nothing
-      # for a while, and the thread spends at most half of its time waiting for that server.
+      # Asks the lock server how many places are free, and returns the result of {Vacancy.of}. Raises {Unclear} if a
+      # holder or a waiter does not answer, and returns nil after any other error of the library. After an error that
+      # may be temporary, this skips the question for PATIENCE seconds, and returns nil. Waiting for a failed server
+      # once for each line would leave the thread no time to keep parked jobs from coming due in Sidekiq's schedule.
       def count(name, places)
         return if now < @probes_from
 

@@ -23,7 +23,8 @@ module Portalock
       @shard = Shard.new(record.class)
     end
 
-    # @return [Object] the same record with fresh values, or the new one that the application's own locator gives
+    # @return [Object] the same record with fresh values, or the new one that the application's own locator gives. If no
+    #   fresh values can be read, for example because the row is deleted, the record keeps its old values
     def repeat
       @shard.visit { look_up(::GlobalID.parse(@id)) } || @record
     rescue ::ActiveRecord::RecordNotFound

@@ -11,7 +11,7 @@ module Portalock
       @is_of_all_models = current_of(::ActiveRecord::Base) == @name
     end
 
-    # @return [Boolean] whether the model has no other shard. This needs Rails 7
+    # @return [Boolean] whether the remembered shard is the model's only one. This method needs Rails 7 or later
     def only? = Records.pools.map { |pool| pool.pool_config.shard }.all? { |name| name == @name || !pool?(@role, name) }
 
     # Yields with the model on this shard, even if the job has since switched to another one and forbidden switches.

@@ -16,8 +16,8 @@ module Portalock
 
     def initialize
       @mutex = Mutex.new
-      # For each line's name, the monotonic time at which to return to it. The hash keeps the order of insertion, so the
-      # line whose holder has been silent longest comes first.
+      # For each line's name, the monotonic time at which to return to it. A new time does not change a name's position
+      # in the hash, so the lines stay in the order of their first attempts.
       @due_at = {}
     end
 

@@ -6,10 +6,12 @@ module Portalock
   # taken, even after its job has ended.
   # @api private
   module Vacancy
-    # A place counts as free if its period ends within this many seconds. The next job waits for the rest of the period
-    # in a worker's thread, so this is only about as long as that job needs to reach a worker.
+    # A place counts as free this many seconds before its period ends. The next job needs about that long to get from
+    # Sidekiq's schedule to a worker, so it arrives just as the period ends. With a larger value, the job would arrive
+    # early, and occupy a worker's thread while it waits.
     SOON = 0.025
-    # The fewest seconds between two counts of the same places, even if their periods end in quick succession.
+    # The free places are counted again when the next period ends, but that count is planned at least this many seconds
+    # ahead. Otherwise periods that end in quick succession would each cause a count.
     RECOUNT = 0.05
     # For how many seconds a job that has ended may still answer as a holder. So if a holder's period has ended less
     # than this long ago, its place may be about to become free, and is counted again soon.

@@ -6,7 +6,8 @@
 -- line is *resting* while periods occupy all its places, and no job runs in them.
 
 -- The milliseconds between two checks that periods still occupy all places of a resting line. An operator may have
--- ended a period early with `portalock evict`.
+-- ended a period early with `portalock evict`. `review_calls` in watch_steps.lua also uses this as its longest
+-- interval.
 local CHECK_EVERY = 55000
 
 local function look_by(at, line)
@@ -28,8 +29,9 @@ local function claim(key, most, next_time)
   return due
 end
 
--- Returns the lines that are due for a review, the resting lines that are due for a check of their periods, and the
--- milliseconds until the next review, if one is planned.
+-- Claims and returns up to 8 lines that are due for a review, and up to 16 resting lines that are due for a check of
+-- their periods. The third result is the milliseconds until the next review, if one is planned. That time may have
+-- passed already if more lines are due.
 local function claim_due()
   for _, line in ipairs(redis.call('zrange', keys.old_lines, 0, BATCH - 1)) do
     look_by(now, line)

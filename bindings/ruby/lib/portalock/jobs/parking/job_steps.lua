@@ -4,8 +4,9 @@
 -- limit lets it run. The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a
 -- parked job is to choose it to run next. To *review* a line is to check whether one of its jobs can run.
 
--- For how many milliseconds the server keeps a *receipt*: the id of a request that has parked a job. A client repeats a
--- request that got no reply, and the receipt keeps the job from being parked twice.
+-- A *receipt* is the id of a request that has parked a job. A client repeats a request that got no reply, and the
+-- receipt keeps the job from being parked twice. The server keeps a receipt for at least this many milliseconds, unless
+-- the worker deletes it after a quick reply.
 local RECEIPTS_STAY = 600000
 -- For how many seconds the server remembers the turn of a job that was running when its worker shut down.
 local TURN_STAYS = 86400
@@ -96,8 +97,9 @@ function steps.keep_turn()
   return 0
 end
 
--- Sidekiq has put an interrupted job back into its queue. Record the job as called, so that no parked job overtakes it.
--- If another worker has parked the job already, or the line does not exist, call the line's next job instead.
+-- Runs when Sidekiq has put an interrupted job back into its queue. Stores the job's turn, and records the job as
+-- called, so that no parked job overtakes it. If another worker has parked the job already, this calls the line's next
+-- job instead. If the line does not exist, this only stores the turn.
 function steps.interrupt()
   steps.keep_turn()
   if not state.places or find(queues[request.queue], request.turn) then return steps.call() end

@@ -2,8 +2,8 @@
 --
 -- A limit of N has N *places*, and each running job holds one. A *parked* job waits in Sidekiq's schedule until its
 -- limit lets it run. The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a
--- parked job is to choose it to run next. The *call* moves the job to its Sidekiq queue, and lasts until the job
--- starts. To *review* a line is to check whether one of its jobs can run.
+-- parked job is to choose it to run next. The *call* moves the job to its Sidekiq queue, and normally lasts until the
+-- job starts. To *review* a line is to check whether one of its jobs can run.
 
 -- If a called job has not started after this many milliseconds, its Sidekiq queue counts as *stuck*: probably no worker
 -- serves it. The line then calls only jobs of other queues.
@@ -25,7 +25,8 @@ for turn, text in pairs(read_hash(keys.called)) do
   calls[turn] = {at = tonumber(at), is_seen = seen ~= '0', queue = queue}
 end
 
--- Jobs that version 0.4.0 of the gem has parked under its own keys, each followed by its turn.
+-- The first BATCH jobs that version 0.4.0 of the gem has parked in this line under its own keys, each followed by its
+-- turn.
 local old_jobs = redis.call('zrange', keys.old_jobs, 0, BATCH - 1, 'withscores')
 
 -- The script needs the keys of every Sidekiq queue in which this line has jobs, but the worker cannot know those queues
@@ -45,8 +46,8 @@ local function set(field, value)
   if value then redis.call('hset', keys.state, field, value) else redis.call('hdel', keys.state, field) end
 end
 
--- Records a change of the line, and plans a review by `look_at` at the latest. A worker may be counting the line's free
--- places at this moment. The new version tells `steps.settle` that this count is stale.
+-- Raises the line's *version*, a counter of its changes, and plans a review by `look_at` at the latest. A worker may be
+-- counting the line's free places at this moment. `steps.settle` sees from the new version that this count is stale.
 local function changed(look_at)
   set('version', digits((state.version or 0) + 1))
   look_by(look_at, name)
@@ -98,8 +99,9 @@ local function enter(queue, job)
   schedule(queue, job)
 end
 
--- Calls parked jobs in the order of their turns, until `most` called jobs are expected to start. Returns the turn of
--- the last job that it has called.
+-- Calls parked jobs in the order of their turns, until `most` called jobs are expected to start or no job is left to
+-- call. Returns the turn of the last job that it has called, if any. After BATCH jobs it returns nothing instead, and
+-- plans a review at once, which continues the work.
 local function call_up_to(most)
   local count, stuck = count_calls()
   local last

@@ -25,8 +25,10 @@ local function is_queued(queue, text)
   end
 end
 
--- Returns how many jobs of `front` stay ahead of a newly called job: all up to the last called job, and one more, so
--- that called jobs do not starve ordinary jobs. Sidekiq fetches from the end of the list.
+-- Returns how many jobs workers will fetch before a newly called job. `front` lists the jobs at the front of the queue,
+-- and workers fetch its last element first. The new job waits for every called job in `front`, for the jobs that are
+-- fetched before those, and for one more ordinary job if `front` has one. So called jobs keep their order, and do not
+-- starve ordinary jobs.
 local function count_ahead(front)
   for i, payload in ipairs(front) do
     if is_marked(payload, TURN) then return math.min(#front - i + 2, #front) end

@@ -1,4 +1,4 @@
--- The files of this folder form one script. Each run performs one step for one line of parked jobs.
+-- The files of this folder form one script. Each run performs one step, and most steps concern one line of parked jobs.
 -- `docs/internals/parking.md` describes the keys and the rules.
 --
 -- A *parked* job waits in Sidekiq's schedule until its limit lets it run. The parked jobs of one lock name form a
@@ -24,11 +24,13 @@ redis.call('zrem', keys.lines, '')
 local time = redis.call('time')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
--- The most jobs that one step visits, so that the script never stalls the server. The next step continues the work.
+-- A loop that may have very many jobs or lines to go through stops after this many, so that the script does not stall
+-- the server. A later run of the script continues the work.
 local BATCH = 200
--- The milliseconds until a line is reviewed after one of its jobs was enqueued, fetched or started. Other changes plan
--- a review at once. A worker that takes a line for a review also has this long, before another worker takes the line
--- over.
+-- The milliseconds that a job gets to take its next step before its line is reviewed. This delay applies when a job
+-- that was chosen to run next is enqueued or fetched, when it starts or leaves the line, and when an interrupted job
+-- returns to its queue. It is also the usual time between two checks of a chosen job that has not started yet. A worker
+-- that takes a line for a review has this long too, before another worker takes the line over.
 local LOOK_AFTER = 400
 
 local steps = {}

@@ -9,7 +9,7 @@
 -- If a called job has left its Sidekiq queue and has not started after this many milliseconds, its worker is presumed
 -- dead.
 local LOST_AFTER = 1000
--- The milliseconds between two reviews of a line while running jobs hold its places.
+-- The most milliseconds between two reviews of a line whose parked jobs wait for running jobs to end.
 local LOOK_EVERY = 1000
 
 local function plan_look(at) redis.call('zadd', keys.lines, digits(math.min(at, tonumber(state.renew_at or at))), name) end
@@ -40,9 +40,10 @@ local function renew_job(queue, turn)
   if job then schedule(queue, job) else redis.call('zrem', queue.order, turn) end
 end
 
--- Moves the times of the line's jobs in Sidekiq's schedule forward, because jobs that come due there can lose their
--- order. Nothing else moves those times, so the jobs do come due if the line's keys are lost. A long line takes several
--- runs of the script: the state field `queue:NAME` has the last turn that is done in that queue.
+-- Moves the times of the line's jobs in Sidekiq's schedule forward. Sidekiq would enqueue a job that comes due,
+-- whatever its turn. If the line's keys are lost, the times stop moving, so Sidekiq still gets the jobs in the end. A
+-- long line takes several runs of the script: the state field `queue:NAME` has the last turn that is done in that
+-- queue.
 local function renew_jobs()
   for _, queue in pairs(queues) do
     local last = state['queue:' .. queue.name]
@@ -69,8 +70,10 @@ local function remove_line()
   end
 end
 
--- A deployment may have raised or removed the limit, and only a job that a worker fetches can find that out. So call
--- one job if none of this line was parked or started since this worker began, nor in the last RENEW_EVERY milliseconds.
+-- Calls one job if the line has been idle for long. A deployment may have raised or removed the limit, and only a job
+-- that a worker fetches can find that out. `state.checked_at` is when a job was last parked, or a called job last
+-- started or left the line, or this function last tried to call one. The line is idle if it has no called job, and that
+-- time is both before this worker's start and more than RENEW_EVERY milliseconds ago.
 local function recheck_limit()
   if not next(calls) and now - (state.checked_at or now) > math.max(request.uptime, RENEW_EVERY) then
     set('checked_at', digits(now))
@@ -80,8 +83,8 @@ end
 
 -- Begins the review of a line: keeps its jobs from coming due, and checks on its called jobs. Returns the names of the
 -- *stuck* queues, in which called jobs do not start. If another job could be called, the number of places and the
--- line's version follow: the worker then counts the free places for `steps.settle`. Returns an empty list if the line
--- has no jobs left, and is removed.
+-- line's *version*, a counter of its changes, follow. The worker then counts the free places for `steps.settle`. If the
+-- line has no jobs left, this removes the line and returns an empty list.
 function steps.review()
   if now >= tonumber(state.renew_at or now + 1) then renew_jobs() end
   recheck_limit()
