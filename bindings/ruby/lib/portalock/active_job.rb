@@ -33,12 +33,13 @@ module Portalock
       end
     end
 
-    # @return [Lock, nil] the lock that the job holds for its limit while it runs
+    # @return [Lock, JobLocks, nil] the lock that the job holds for its limit while it runs; with several locks, one
+    #   object for all of them
     attr_reader :portalock
 
-    # Lets a retry after an error keep the job's position among the parked jobs. +retry_on+ and continuations call this
-    # method while they handle an error. A job that calls it without an error wants to let other jobs run, and would
-    # starve them if it kept its position.
+    # Lets a retry after an error keep the job's position among the parked jobs. +retry_on+ and ActiveJob::Continuation
+    # call this method while they handle an error. A job that calls it without an error wants to let other jobs run, and
+    # would starve them if it kept its position.
     # @api private
     ruby2_keywords def retry_job(*arguments)
       error = $! # rubocop:disable Style/SpecialGlobalVars
@@ -61,8 +62,8 @@ module Portalock
       places = JobLimit.places(portalock_job_limits, self, arguments)
       JobRun.new(@portalock_execution, places).run do |lock|
         @portalock = lock
-        # Reload only under a limit of 1. Under a higher limit, other jobs write at any time, and a reload would not
-        # help.
+        # Reload the records among the arguments only under a limit of 1. Under a higher limit, other jobs may write to
+        # them at any time, so a reload would not keep them up to date.
         @portalock_records&.reload(arguments) if places.any? { |place| place.to == 1 }
         @portalock_execution.under_lock(&work)
       end
@@ -101,7 +102,8 @@ module Portalock
 
     def started_before? = (!awaited? && @job.executions > 1) || @sidekiq&.started_before?
 
-    # Checks the error even if no Sidekiq job wraps this job directly: a shutdown of Sidekiq also interrupts a job that
+    # Returns whether the job was interrupted and will be resumed, by ActiveJob::Continuation or by Sidekiq. The error
+    # is checked even if no Sidekiq job wraps this job directly: a shutdown of Sidekiq also interrupts a job that
     # another job runs with +perform_now+.
     def interrupted?(error) = @interrupted || (defined?(Parking) && Parking.interruption?(error))
 
@@ -116,10 +118,10 @@ module Portalock
     end
 
     # Records that Active Job enqueues the job again after this error, and decides whether the retry keeps the job's
-    # position among the parked jobs. A retry by +retry_on+ keeps it, because that retry comes after the release, when
-    # the next job has been chosen. A job that retries itself under its lock goes to the back: with its old position it
-    # would be chosen next again, and starve the other jobs. Only a job that resumes through ActiveJob::Continuation
-    # keeps its position under the lock too.
+    # position among the parked jobs. A retry by +retry_on+ keeps it, because that retry comes after the release of the
+    # job's lock, when the next parked job has been chosen. A job that retries itself under its lock goes to the back:
+    # with its old position it would be chosen next again, and starve the other jobs. Only a job that resumes through
+    # ActiveJob::Continuation keeps its position under the lock too.
     def retrying(error, options)
       @interrupted = defined?(::ActiveJob::Continuation) && error.is_a?(::ActiveJob::Continuation::Interrupt)
       return if @under_lock && !@interrupted && !resumes_with?(options)
@@ -138,8 +140,9 @@ module Portalock
 
     private
 
-    # Returns whether +retry_job+ was called to resume a continuation. A continuation that has made progress also
-    # resumes after an ordinary error. It does so under its lock, and passes its +resume_options+.
+    # Returns whether +retry_job+ was called with these options to resume an ActiveJob::Continuation. Such a job also
+    # resumes after an ordinary error if it has made progress. It then calls +retry_job+ under its lock, and passes its
+    # +resume_options+.
     def resumes_with?(options) = @job.respond_to?(:resume_options) && @job.resume_options == options
 
     # Compares the name of the adapter's class, because a reference to the constant would load the adapter's gem.

@@ -6,7 +6,8 @@ module Portalock
   module BlockEnd
     class << self
       # Raises +failure+, which says why the lock was not held until the end of the block. If the block has raised an
-      # +error+ of its own, that error wins, and a loss only becomes its cause.
+      # +error+ of its own, that error wins, and a loss becomes its cause where that is possible. +failure+ is not
+      # raised in a thread that is being killed.
       def report(failure, error)
         raise failure unless error || being_killed?
 

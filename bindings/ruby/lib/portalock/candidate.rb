@@ -14,9 +14,9 @@ module Portalock
       @lost = false
     end
 
-    # Waits for the lock, and yields the term. An error of the block is raised only if the term was not lost. After a
-    # loss, the error may just be how the program has learned of it: from the lock, or from a resource that refuses the
-    # fencing token.
+    # Waits for the lock, and yields the term. A StandardError of the block is raised only if the term was not lost.
+    # After a loss, the error may just be how the program has learned of it: from the lock, or from a resource that
+    # refuses the fencing token.
     # @return [Boolean] whether the term was lost
     def serve(timeout, &block)
       hold(timeout, &block)
@@ -34,8 +34,8 @@ module Portalock
     rescue Error => e
       raise unless @term
 
-      # If the block has released the lock itself, that release has raised the Lost, and the release at the end of the
-      # block raises only NotHeld.
+      # If the block has itself released a lost lock, that release has raised {Lost} inside the block. The second
+      # release, at the end of the block, then raises only {NotHeld}, although the term was lost.
       @lost = e.is_a?(Lost) || (e.is_a?(NotHeld) && @error.is_a?(Lost))
       @error ||= e
     end

@@ -3,7 +3,7 @@
 module Portalock
   # Process.daemon forks and ends the parent, and the parent's locks end with it. A programmer who knows File#flock
   # expects to keep them, so this hook warns of each held lock. Process.daemon also changes the working directory, so
-  # the hook remembers the old one: the default client's files may have relative paths.
+  # the hook remembers the old one: the default client's password file and TLS files may have relative paths.
   # @api private
   module DaemonHook
     # Warns before the fork, because the daemon usually has no standard error.

@@ -10,9 +10,9 @@ module Portalock
     attr_accessor :lock_options
     # @return [#instrumenter, nil] where to report waits, holds and losses. In Rails, ActiveSupport::Notifications
     attr_accessor :notifications
-    # The Sidekiq server middleware that has to see a normal return when a limit sends a job back to run later. Such a
-    # job leaves all other middleware with a +throw+, so that it counts neither as a success nor as a failure. There,
-    # only the +ensure+ clauses run, and not the code after +yield+.
+    # The Sidekiq server middleware that has to see a normal return when a job limit sends a job back to run later. Such
+    # a job skips the rest of any unlisted middleware with a +throw+, so that it counts neither as a success nor as a
+    # failure. In unlisted middleware, only the +ensure+ clauses run then, and not the code after +yield+.
     #
     # Subclasses of a class in this list count too, so Object stands for all middleware. A worker reads the list when it
     # starts.
@@ -61,7 +61,8 @@ module Portalock
       @making.synchronize { @client = nil }
     end
 
-    # @return [Client] the default client. It is made at its first use, and works in forked children too
+    # @return [Client] the default client. It is made at its first use, and again after {.configure} or after it was
+    #   closed. It works in forked children too
     def client
       known = @client
       known = nil if known&.closed?
@@ -115,8 +116,8 @@ module Portalock
     # Sends the log of all clients to a logger. nil turns the log off. The C library produces only the messages that the
     # logger's level accepts at this moment, so set the logger again after you have lowered its level.
     #
-    # Without a logger, warnings go to standard error, once for each kind. The variable PORTALOCK_LOG changes that:
-    # off, error, warn, info or debug writes all lines up to this level.
+    # Until this method is called, warnings and errors go to standard error, once for each kind. The environment
+    # variable PORTALOCK_LOG changes that: off, error, warn, info or debug writes all lines up to this level.
     def logger=(logger)
       Log.logger = logger
     end

@@ -17,8 +17,8 @@ module Portalock
     class << self
       # Warns once if <tt>portalock run</tt> has set PORTALOCK_URL to another server or prefix than REDIS_URL has.
       # @param options [Hash] the options of the default client
-      # @return [String, nil] REDIS_URL, if PORTALOCK_URL is the same URL without its password, and there is no password
-      #   file
+      # @return [String, nil] REDIS_URL, if this process runs under <tt>portalock run</tt>, PORTALOCK_URL is the same
+      #   URL without its password, and there is no password file. Otherwise nil
       def under_run(options)
         own = variable("PORTALOCK_URL")
         application = variable("REDIS_URL")

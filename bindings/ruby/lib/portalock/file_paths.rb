@@ -30,7 +30,8 @@ module Portalock
       @directories = [FilePaths.working_directory, earlier].compact
     end
 
-    # @return [Array(String, Hash)] the URL and the options of a client, with absolute paths
+    # @return [Array(String, Hash)] the URL and the options of a client, with absolute paths for the files that can be
+    #   read in one of the two directories. Other paths stay as they are
     def resolve(url, options) = [in_url(Arguments.text(url, "the URL")), in_options(options)]
 
     private
@@ -63,8 +64,9 @@ module Portalock
     end
 
     # Returns the first directory in which the file can be read by its absolute path, or nil to leave the path as it is.
-    # A deployment may have deleted the earlier directory. And a worker that no longer runs as root may be able to reach
-    # its file only by the relative path.
+    # The file is tested because an absolute path can fail where the relative one works: a deployment may have deleted
+    # the earlier directory, and a worker that no longer runs as root may not be allowed to enter the parent
+    # directories.
     def directory_of(path)
       return if path.empty? || path.start_with?("/") || path.include?("\0")
 

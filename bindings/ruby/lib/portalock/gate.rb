@@ -5,12 +5,12 @@ module Portalock
   # the other, and keeps each from ending the hold of another. Each such use is a *turn* (see {Turn}), and the thread or
   # fiber is the turn's *owner*. Thread-safe.
   #
-  # The gate has no flag that says whether it is open, but derives that from the state of the lock. So an interrupt
-  # cannot leave it closed for good.
+  # The gate has no flag that says whether the lock object is in use, but derives that from the state of the lock. An
+  # interrupt could keep a thread from clearing such a flag, and all other threads would then wait forever.
   # @api private
   class Gate
-    # A waiting thread checks again after this many seconds, because it can miss a {#wake}. That method uses no mutex,
-    # since a signal handler cannot lock one.
+    # A waiting thread checks again after this many seconds, because it misses a {#wake} that comes between its check
+    # and its sleep. No mutex closes that gap, since a signal handler may call {#wake} and cannot lock one.
     RECHECK = 0.1
     private_constant :RECHECK
 
@@ -22,17 +22,17 @@ module Portalock
       @mutex = Mutex.new
       @turn = nil
       @queue = []
-      # The threads and fibers that must not mistake the present hold for their own. The value is :lost for one that has
-      # lost its hold, and whose lock object another turn has taken since. It stays so until that thread or fiber calls
-      # +release+, or has the object again. It is :passed for any other that has competed for the object. This is
-      # created on demand, because most lock objects serve only one thread.
+      # The threads and fibers that must not mistake the present hold for their own, each with the reason. :lost means
+      # that it has lost its hold, and another turn has taken the lock object since. That value stays until the thread
+      # or fiber calls +release+, or has the object again. :passed means any other that has competed for the object. The
+      # table is created on demand, because most lock objects serve only one thread.
       @former = nil
       # The turns whose hold was lost, and whose +release+ is still to come. It may come from another thread, to which
       # the owner has handed the lock, and it must not end a newer hold.
       @owed = []
-      # The latest turn that may be left without a release. While it held the lock, a +release+ came from another
-      # thread, and was counted for a turn in @owed. But both turns have the same owner, so the release may have been
-      # meant for this one.
+      # With +hold_at_most+, the latest turn whose +release+ may have been counted for an older turn. That happens if a
+      # thread has lost one hold (see @owed) and acquired again, and another thread then calls +release+. The call
+      # counts for the lost hold, although it may have been meant for the new one, which then gets no release.
       @doubted = nil
       # The C library's number for the latest hold that was lost, and was still unreleased when the next turn began.
       @lost_hold = 0
@@ -41,7 +41,8 @@ module Portalock
     # Waits until this turn may use the lock object. The caller has to call {#leave} unless it goes on to hold the lock.
     # @param timeout [Integer] milliseconds, 0, or Native::WAIT_FOREVER
     # @return [Integer] what is left of the timeout
-    # @raise [Active, Locked, Timeout, Cancelled, ConnectionError]
+    # @raise [Active, Locked, Timeout, Cancelled]
+    # @raise [Error] why the thread that comes first cannot use the server, usually a {ConnectionError}
     def enter(turn, timeout, impatient:)
       raise Active, "this thread already uses the lock; locks are not reentrant" if @turn && nested?(turn.owner)
 
@@ -70,7 +71,8 @@ module Portalock
       @queue.first&.wake
     end
 
-    # Yields to release the hold of exactly this turn.
+    # Yields to release the hold of exactly this turn. Returns {NotHeld} instead if the turn is an unreleased block of
+    # another thread.
     # @return [Error, nil]
     def release_turn(turn)
       return not_held_error if turn.in_block? && !turn.of?(Turn.owner)
@@ -80,8 +82,8 @@ module Portalock
       wake
     end
 
-    # @return [Turn] the unreleased turn of this owner, for which the caller is about to make a {Hold}. The turn records
-    #   that
+    # @return [Turn] the unreleased turn of this owner. The caller is about to make a {Hold} for it, so the turn is
+    #   marked as having one (see {Turn#exact?})
     # @raise [Lost, NotHeld]
     def turn_of(owner)
       turn = @turn
@@ -90,8 +92,9 @@ module Portalock
       turn.tap(&:exact!)
     end
 
-    # @return [Thread, Fiber, nil] the owner of the present hold; nil if that is unknown, because the owner has a {Hold}
-    #   that it may have handed to another thread
+    # @return [Thread, Fiber, nil] the owner of the latest turn, which holds the lock if anyone does. nil before the
+    #   first turn, and if the owner has acquired without a block and has a {Hold}, which it may have handed to another
+    #   thread
     def holder = @turn&.then { |turn| turn.owner if turn.block? || !turn.exact? }
 
     def waive_period(owner) = @turn.then { |turn| turn.waive_period if turn&.of?(owner) }
@@ -168,10 +171,10 @@ module Portalock
       using?(owner) || @queue.any? { |waiter| waiter.of?(owner) } || (@limit&.in_block?(owner) && loss_of(owner))
     end
 
-    # Returns whether this owner still uses the lock object, so that another acquire would be nested. A turn whose
-    # release may have been counted for an earlier, lost turn (@doubted) does not count: its owner may rightly believe
-    # that it has released. That owner's next acquire does not raise Active, but waits for +hold_at_most+ to end the
-    # hold.
+    # Returns whether this owner still uses the lock object, so that another acquire would be nested. The turn in
+    # @doubted does not count: a release that was meant for it may have been counted for an earlier, lost turn, so its
+    # owner may rightly believe that it has released. That owner's next acquire does not raise Active, but waits for
+    # +hold_at_most+ to end the hold.
     def using?(owner)
       turn = @turn
       turn&.of?(owner) && busy? && turn.equal?(@turn) && !turn.equal?(@doubted)
@@ -193,7 +196,8 @@ module Portalock
       !overtakes?(following) || following.of?(@turn.owner) || @limit.over?(@turn)
     end
 
-    # Returns whether the owner of the present turn may still believe that it holds the lock when +following+ begins.
+    # Returns whether the turn +following+ would *overtake* the present turn, that is, begin while the owner of the
+    # present turn may still believe that it holds the lock.
     def overtakes?(following)
       return false unless @turn&.unreleased?
       return @turn.running? if @turn.block?
@@ -234,9 +238,9 @@ module Portalock
       # is lost, and until then it would refuse the next acquire of this object.
       return unless @inbox.loss_unreleased?
 
-      # Expect a late +release+ for the lost turn, unless a block or a {Hold} will release exactly that turn. Nor is one
-      # expected if the same thread acquires again at once: the new hold replaces the lost one, and one release ends
-      # both.
+      # Expect a late +release+ for the lost turn, and keep it from ending a newer hold. That is not needed if a block
+      # or a {Hold} will release exactly that turn. Nor is it needed if the next turn has the same owner: the new hold
+      # replaces the lost one, and one release ends both.
       @owed << lost unless lost.block? || lost.exact? || following.of?(lost.owner)
     end
 

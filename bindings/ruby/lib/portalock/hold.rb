@@ -88,9 +88,9 @@ module Portalock
     # has begun, because the answer could then be about the later hold.
     def own(answer) = (answer if latest?)
 
-    # Returns +answer+, which tells the program whether this hold lasts. If the hold belongs to an election, a negative
-    # answer also ends the leader's {Term}, because the program may now stop leading. The term is read before +latest?+
-    # is checked, so it cannot belong to a later hold.
+    # Returns +answer+, which tells the program whether this hold lasts. If the hold belongs to an election, an answer
+    # of false or nil also ends the leader's {Term}, because the program may now stop leading. The term is read first,
+    # and +latest?+ then shows that no later acquire has begun. So this cannot end the term of a later hold.
     def tell(answer)
       term = @inbox.term
       term.over! if term && !answer && latest?

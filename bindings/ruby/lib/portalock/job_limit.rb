@@ -45,18 +45,20 @@ module Portalock
     # An option that is a proc is evaluated with the job as +self+, and gets the job's arguments.
     #
     # @param to [Integer, Proc] how many jobs may run at a time: 1 to 256
-    # @param key [Proc, Object, nil] jobs with different keys do not limit each other. The key consists of texts,
-    #   numbers, dates and objects with a global id, also in arrays and hashes
+    # @param key [Proc, Object, nil] jobs with different keys do not limit each other. The key consists of strings,
+    #   symbols, numbers, booleans, nil, dates, times and objects with a global id, also in arrays and hashes
     # @param group [String, Proc, nil] classes with the same group share their limits. The default is the name of the
     #   class
-    # @param on_conflict [Symbol] +:enqueue+ the job again, +:wait+ in its thread, or +:discard+ it
+    # @param on_conflict [Symbol] for a job that finds no free place: +:enqueue+ it again, +:wait+ in its thread, or
+    #   +:discard+ it. A job that is retried or resumed is not discarded, but runs later
     # @param on_overrun [Symbol] for a job that exceeds +hold_at_most+: +:retry+ it after its end, +:accept+ it as done
     #   if it finishes, or +:interrupt+ it with {Overrun} and retry it
     # @param delay [Numeric] after how many seconds a job that is enqueued again is due. Up to 25 % are added at random.
     #   On Sidekiq, a job normally waits only until a place is free for it, whatever the delay
     # @param reload [Boolean] false not to reload the records among an Active Job's arguments once the job has its
     #   place. One limit with false turns the reload off, whatever the job's other limits say
-    # @param options [Hash] those of {Client#lock}. After the +timeout+, a job that waits is enqueued again
+    # @param options [Hash] those of {Client#lock}, except +take+, +resizable+ and +hold+. +shared+ needs a limit of 1.
+    #   After the +timeout+, a job that waits is enqueued again
     # @raise [ArgumentError]
     def initialize(to: 1, key: nil, group: nil, on_conflict: :enqueue, on_overrun: :retry, delay: 5, reload: true,
                    **options)

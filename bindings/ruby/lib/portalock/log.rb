@@ -103,8 +103,9 @@ module Portalock
         nil # Locks work without a log. The next client tries again.
       end
 
-      # The library never closes the descriptor, so the thread can use it without a duplicate. The new thread inherits
-      # the caller's interrupt mask, so a Wake cannot arrive before the thread is ready to rescue it.
+      # Starts the log thread. The C library never closes the descriptor of the log's event queue, so the thread can use
+      # it without a duplicate. The caller has deferred interrupts, and the new thread inherits that, so a Wake cannot
+      # arrive before the thread is ready to rescue it.
       def spawn(descriptor)
         ready = IO.for_fd(descriptor, autoclose: false)
         Background.start("log") { Thread.handle_interrupt(Wake => :never, Object => :immediate) { run(ready) } }

@@ -17,8 +17,9 @@ module Portalock
 
         name = Arguments.text(name, "the name")
         new([name], :pl_semaphore_new, name, permits) do |client, timeout|
-          # A *slot* is the number of a permit. A holder that has set more permits may occupy a slot beyond this
-          # semaphore's range. That takes none of this semaphore's permits, so it does not count.
+          # Each permit has a number, its *slot*, counted from 0. A holder whose semaphore was made with more permits
+          # may have a slot that this semaphore lacks. Such a holder takes none of this semaphore's permits, so it does
+          # not count.
           client.permits(name, timeout:).holders.count { |holder| holder.slot < permits } + take > permits
         end
       end
@@ -88,9 +89,9 @@ module Portalock
 
     private
 
-    # Lets only one thread at a time build a permit or a set, which takes long. That thread runs without the GVL, and
-    # the others sleep. Otherwise the thread that reports losses would have to compete with all of them, and could
-    # report too late.
+    # Lets only one thread at a time make the C handle of a permit, a place or a set, which takes long. That thread runs
+    # without Ruby's global lock (the GVL), and the others sleep. Otherwise the thread that reports lost locks would
+    # have to compete with all of them, and could report too late.
     def in_turn(&)
       BUILDING.synchronize(&)
     rescue ThreadError

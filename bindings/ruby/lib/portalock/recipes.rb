@@ -13,14 +13,15 @@ module Portalock
   # The result of {Recipes#listing}. +locks+ is an array of {LockInUse}.
   Listing = Struct.new(:locks, :truncated, keyword_init: true) do
     # @return [Boolean] whether the search was cut short, because a database has more than about 100,000 keys. The list
-    #   can then miss locks that have no connected holder, and are kept only by a key on the server, as +hold_at_least+
-    #   and +reconnect+ store it. A pattern without wildcards needs no search
+    #   can then miss locks that have no connected holder, but are still taken through a key that +hold_at_least+ or
+    #   +reconnect+ has stored on the server. A pattern without wildcards needs no search
     def truncated? = truncated
   end
 
   # The holders and waiters of a semaphore. +total+ is the number of permits that the holders have set, or the greatest
   # number if they differ. It is nil if there is no holder. +holders+ are in the order of their slots (the numbers of
-  # their permits), and +waiters+ in the order of the queue. Both are arrays of {Holder}.
+  # their permits), and +waiters+ in the order of the queue. Both are arrays of {Holder}. The holders of an ordinary
+  # lock with the same name have no slot, so they come first in +waiters+.
   Permits = Struct.new(:total, :holders, :waiters, keyword_init: true)
 
   # The methods of a {Client} for semaphores, lock sets and elections, and for listing and evicting locks. +options+ are
@@ -66,7 +67,8 @@ module Portalock
 
     # Takes part in the election that the lock with this name stands for, and yields each term in which this caller
     # leads. After a lost term it campaigns again, even if the block has raised a StandardError. If the block ends
-    # during the term, the caller resigns and the method returns. +break+ and interrupts end the campaign too.
+    # during the term, the caller resigns, and the method returns or raises the block's error. +break+ and interrupts
+    # end the campaign too.
     #
     # @param timeout [Numeric, nil] the longest wait for each term, in seconds
     # @yieldparam term [Term]
@@ -103,6 +105,7 @@ module Portalock
     # @param timeout [Numeric] the limit for each wait for the server, in seconds
     # @return [Array<LockInUse>]
     # @raise [Denied] the user may not list channels
+    # @raise [Error] an argument is not valid, the client is closed, or a server cannot be used
     def list(pattern = "*", timeout: 10) = listing(pattern, timeout:).locks
 
     # Like {#list}, and also says whether the list was cut short.
@@ -124,10 +127,11 @@ module Portalock
     #
     # @param timeout [Numeric] how long holders have to confirm, in seconds
     # @return [Integer] how many holds have ended
-    # @raise [Denied] the user may not end connections
+    # @raise [Denied] the user may not list or end connections
     # @raise [Unsupported] the holder is Python's portalocker
-    # @raise [Unclear] a holder has not confirmed
+    # @raise [Unclear] a holder has not confirmed in time, or holders or waiters that do not answer are still there
     # @raise [Invalid] the name belongs to a semaphore. The message names the locks of its permits, which can be evicted
+    # @raise [Error] an argument is not valid, the client is closed, or the server cannot be used
     def evict(name, timeout: 5)
       arguments = [pointer, Arguments.text(name, "the name"), Arguments.milliseconds(timeout)]
       Native.aside { Native.fetch(:pl_evict, :uint32, *arguments) }

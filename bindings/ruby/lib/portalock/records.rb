@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Clears the caches of Active Record and +Rails.cache+ after a lock is granted, if the program uses them. Nothing here
-  # loads these libraries, or takes a database connection.
+  # Clears Active Record's query cache and the local copy of +Rails.cache+ after a lock is granted, if the program uses
+  # them. Nothing here loads these libraries, or takes a database connection.
   # @api private
   module Records
     IN_TRANSACTION = "the lock %s is taken inside a database transaction. If it ends before the commit, the next " \

@@ -1,8 +1,9 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Corrects what the error for a busy lock says about reentrancy. The C library knows that this process holds a lock,
-  # but only the gem knows which Ruby thread holds it.
+  # Corrects the message of the error for a busy lock, which may hint that the caller holds the lock itself, and that
+  # locks are not reentrant. The C library knows only that this process holds a lock. The gem knows which Ruby thread
+  # holds it, so it can confirm that hint or remove it.
   # @api private
   module Reentry
     POSSIBLE = /; [^;]*locks are not reentrant/
@@ -11,7 +12,8 @@ module Portalock
 
     class << self
       # @param inbox [Inbox] the state of the lock object whose acquire has failed
-      # @return [Error] the error with a corrected message, or unchanged if the client does not know which thread holds
+      # @return [Error] the error with a corrected message. It is unchanged if it mentions neither reentrancy nor this
+      #   process, or if the client does not know which thread holds the lock
       def explain(error, inbox)
         message = error.message
         possible = message.match?(POSSIBLE)

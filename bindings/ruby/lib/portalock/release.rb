@@ -36,8 +36,9 @@ module Portalock
       wake
     end
 
-    # Sleeps until {#wake} is called. A wake without a result means that the event thread may no longer deliver one. So
-    # each further pause lasts only RECHECK, and the caller polls for the event itself.
+    # Sleeps until {#wake} is called. If {#wake} was called before the result has come, the client's event thread may no
+    # longer deliver the result. So each further call sleeps only for RECHECK, and the caller polls for the event
+    # itself.
     def pause
       return sleep(RECHECK) if @woken
 

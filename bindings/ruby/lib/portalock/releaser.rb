@@ -2,8 +2,11 @@
 
 module Portalock
   # Starts the releases of one lock object, and waits for their results. The C library decides whether a release has to
-  # wait for the server. If so, the result is an event, which the client's event thread (the {Pump}) delivers. {Gate}
-  # lets one caller at a time start a release, but a signal handler can interrupt that caller.
+  # wait for the server. If so, the result is an event, which the client's event thread (the {Pump}) delivers.
+  #
+  # This class waits for only one such event at a time. {Gate} lets one caller at a time start a release, but a signal
+  # handler can interrupt that caller and start another. Such a release uses a blocking C function, which needs no
+  # event.
   # @api private
   class Releaser
     # For each C function that only starts a release, its variant that blocks until the result is known.
@@ -21,7 +24,7 @@ module Portalock
     end
 
     # Releases a hold. Other threads and fibers run while this waits.
-    # @return [Error, nil] why the lock was not held until the end
+    # @return [Error, nil] nil on success. Otherwise the error, such as {Lost} if the lock was not held until the end
     def release(pointer, hold, unused: false) = await(start(pointer, hold, unused:))
 
     # Like {#release}, but always waits for the server's confirmation. An interrupt ends only the wait, and the release
@@ -37,7 +40,8 @@ module Portalock
       return unless outcome
       return outcome if !outcome.is_a?(Release) || Fiber.current_scheduler
 
-      # Finish the release before any interrupt, so that an interrupted thread can acquire the object again at once.
+      # Wait with interrupts deferred. The C library refuses an acquire while a release is pending, and an interrupted
+      # thread has to be able to acquire the object again at once.
       Thread.handle_interrupt(Object => :never) { await(outcome) }
     end
 
@@ -52,7 +56,8 @@ module Portalock
     # @return [Boolean] whether a release has not ended yet. The library would refuse an acquire meanwhile
     def pending? = @latest ? awaits_event?(@latest) : false
 
-    # Like {#pending?}, which fetches the events itself if the event thread has ended. This method never does.
+    # Returns whether a release still awaits its event. Unlike {#pending?}, this only reads the state, and does not
+    # fetch the client's events when the event thread has ended.
     def expecting? = !@handle.gone? && @latest&.pending?
 
     # Receives the event with the result of the pending release.
@@ -94,7 +99,8 @@ module Portalock
 
     # Sets @latest before it checks that the event thread runs. If that thread ends just now, either this method
     # notices, or the ending thread wakes the new {Release}. In the other order, the caller could wait forever.
-    # @return [Release, nil] nil if the caller cannot wait for an event
+    # @return [Release, nil] nil if the caller cannot wait for an event: another release is pending, the event thread is
+    #   not running, or the caller cannot lock the mutex
     def prepare
       @mutex.synchronize do
         next if @latest&.pending?

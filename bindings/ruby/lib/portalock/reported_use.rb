@@ -25,8 +25,8 @@ module Portalock
 
     private
 
-    # If the block raises, this asks the lock whether it was lost. The block's error cannot tell: the block may raise
-    # any error after a loss, and a Lost may come from another lock.
+    # Reports the end of the wait, and runs the block. If the block raises, this asks the lock whether it was lost. The
+    # block's error cannot tell: the block may raise any error after a loss, and a Lost may come from another lock.
     def hold
       @stage = :holding
       @instrumenter.finish("wait.portalock", @wait.update(acquired: true))

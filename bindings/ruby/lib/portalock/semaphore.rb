@@ -36,7 +36,8 @@ module Portalock
 
     # Like {Lock#acquire}, with a new permit.
     #
-    # @return [Lock] the permit. Keep it until its release
+    # @return [Lock, Object] the permit, or the result of the block. Keep a reference to the permit until its release,
+    #   or the garbage collector releases it
     def acquire(timeout: :default, &block)
       block ? synchronize(timeout:, &block) : permit.acquire(timeout:)
     end
@@ -44,7 +45,8 @@ module Portalock
     # Makes one attempt. With a block, this is {Lock#try_acquire} with a new permit.
     #
     # @yieldparam permit [Lock]
-    # @return [Lock, Boolean, nil] the permit, or nil if none is free. With a block, whether the block has run
+    # @return [Lock, Boolean, nil] the permit, or nil if too few are free or a waiter comes first. With a block, whether
+    #   the block has run
     def try_acquire(&block)
       own = permit
       return own.try_acquire(&block) if block

@@ -23,7 +23,8 @@ module Portalock
   module SidekiqLimit
     # The instance methods of a job class that has a limit.
     module Job
-      # @return [Lock, nil] the lock that the job holds for its limit while it runs
+      # @return [Lock, JobLocks, nil] the lock that the job holds for its limit while it runs; with several locks, one
+      #   object for all of them
       attr_accessor :portalock
 
       # Yields under the limits of the job, unless it is put off or discarded.
@@ -40,8 +41,10 @@ module Portalock
       end
     end
 
-    # Wraps +perform+ to apply the limits where no middleware runs: in +perform_inline+, and in Sidekiq's test modes. In
-    # a worker it runs the {KeyCheck}, because only +perform+ sees the arguments after all middleware.
+    # Wraps +perform+ to apply the limits where {SidekiqMiddleware} does not run: in +perform_inline+, in Sidekiq's test
+    # modes, and when a test calls +perform+ directly. In a worker, it checks that later middleware has not changed the
+    # arguments from which the limit's key was computed (see {KeyCheck}). Only +perform+ sees the arguments after all
+    # middleware.
     # @api private
     module Inline
       ruby2_keywords def perform(*arguments)
@@ -116,9 +119,9 @@ module Portalock
 
     def interrupted?(error) = Parking.interruption?(error)
 
-    # Only a job from a queue keeps its id when it is resumed. A job of +perform_inline+ has no +enqueued_at+. After a
-    # shutdown, Sidekiq resumes the outer job that has called +perform_inline+, and that call then makes a job with a
-    # new id.
+    # Returns whether the job will have the same id when it is resumed. Only a job from a queue will, and only such a
+    # job has an +enqueued_at+. If a shutdown interrupts a job of +perform_inline+, Sidekiq resumes the outer job that
+    # has called it, and that call then makes a job with a new id.
     def keeps_id? = @payload&.key?("enqueued_at")
 
     def wraps?(job_id) = @payload["args"].first.then { |data| data.is_a?(Hash) && data["job_id"] == job_id }
@@ -132,8 +135,8 @@ module Portalock
       return ::Sidekiq::Client.push(payload.merge("at" => due)) if tested?
 
       # Write straight to the schedule, as Sidekiq does for a retry, so that client middleware runs only when the job is
-      # due. If that middleware ran now, it would take the job for a new one that the running job has enqueued, and add
-      # it to the same batch again.
+      # due. If that middleware ran now, it would take the job for a new one that the running job has enqueued. For
+      # example, it would add the job to its Sidekiq batch a second time.
       ::Sidekiq.redis { |redis| redis.zadd("schedule", due.to_s, ::Sidekiq.dump_json(payload)) }
       true
     end

@@ -2,8 +2,8 @@
 
 module Portalock
   # Adds to the lock's statistics one acquire that waits behind other threads of this process, or fails there. That
-  # happens in {Gate}, so the C library, which keeps the statistics, does not see it. Only the first {#pass} or
-  # {#finish} counts.
+  # happens in {Gate}, so the C library, which keeps the statistics, does not see it. After {#start}, only the first
+  # call of {#pass} or {#finish} has an effect, so the acquire is counted once.
   # @api private
   class Tally
     # @param handle [Handle] the handle of the lock

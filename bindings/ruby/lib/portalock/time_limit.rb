@@ -28,8 +28,8 @@ module Portalock
       @blocks = []
     end
 
-    # If a block loses its lock early, it still keeps the other threads out until its time limit, as it would without a
-    # loss.
+    # If a block loses its lock early, its +grace+ still begins only when +hold_at_most+ has passed. So it keeps the
+    # other threads out for as long as it would without the loss.
     # @return [Boolean] whether this turn's hold has ended and its grace has passed, so that it may be overtaken
     def over?(turn)
       return false unless turn.ended_at

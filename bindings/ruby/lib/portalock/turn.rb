@@ -2,11 +2,11 @@
 
 module Portalock
   # A *turn* is one use of a lock object by a thread or fiber, its *owner*. It begins as an attempt to acquire, with a
-  # wait behind other threads in {Gate}, and ends with the release.
+  # wait behind other threads in {Gate}. It ends with the release, or when the attempt fails.
   # @api private
   class Turn < Attempt
-    # The message mentions reentrancy, because the thread that comes first may itself be waiting for the caller, if the
-    # caller holds the same name through another lock object.
+    # The message mentions reentrancy, because the caller may hold the same name through another lock object. The thread
+    # that comes first then waits for the caller's release, while the caller waits behind that thread.
     TIME_IS_UP = "the time is up, and another thread of this process comes first; if that one waits for this thread, " \
                  "note that locks are not reentrant"
     private_constant :TIME_IS_UP
@@ -66,8 +66,8 @@ module Portalock
       @period_waived = true
     end
 
-    # @return [Boolean] whether the release at the end of the block also cancels the rest of +hold_at_least+, which
-    #   would otherwise keep others out after the release
+    # @return [Boolean] whether this turn's release also cancels the rest of +hold_at_least+ (the *period*), which would
+    #   otherwise keep others out. It does if the block has not begun, or after {#waive_period}
     def returns_period? = @used ? @period_waived : true
 
     def ended!
@@ -80,7 +80,8 @@ module Portalock
 
     # Waits until the block returns true. Calls it after each {#wake}, and every +interval+ seconds.
     # @param timeout [Integer] milliseconds, or Native::WAIT_FOREVER
-    # @return [Integer] what is left of the timeout, but never 0: to the C library, 0 would mean a single attempt
+    # @return [Integer] Native::WAIT_FOREVER if that was the timeout. Otherwise what is left of the timeout, but never
+    #   0: to the C library, 0 would mean a single attempt
     # @raise [Timeout, Cancelled]
     def await(timeout, interval)
       deadline = timeout.negative? ? Float::INFINITY : now + (timeout / 1000.0)
