@@ -114,7 +114,9 @@ impl Setup {
     /// A waiter stops, and gets the lock while it is stopped. Later it asks the server before it
     /// relies on the grant.
     fn stopped_waiter(&self) -> Outcome {
-        let holder = self.held_by_another("jobs-late", Mode::Exclusive);
+        let holders_client = client(&self.server.url());
+        let holder = lock(&holders_client, "jobs-late");
+        holder.acquire(Wait::For(LONG)).unwrap();
         let mut waiter = Worker::spawn(&Self::url(&self.server, "portalock"), "jobs-late");
         waiter.tell("x 20000");
         let mut early = None;
@@ -123,12 +125,12 @@ impl Setup {
             early.is_some() || self.server.members("jobs-late") == 2
         }));
         if early.is_none() {
-            // Leave the waiter time to ask the holder and to get the answer.
-            std::thread::sleep(ms(300));
+            self.server.await_answers("jobs-late");
             waiter.stop();
             std::thread::sleep(ms(1_200));
             holder.release_wait(LONG).unwrap();
-            std::thread::sleep(ms(50));
+            // Then the news of the release is in the socket of the waiter.
+            holders_client.flush(LONG).unwrap();
             waiter.cont();
         }
         match early.or_else(|| waiter.line(LONG)).expect("the worker printed nothing").as_str() {
@@ -181,7 +183,7 @@ impl Setup {
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| writer.acquire(self.timeout(3_000, &["+eval"])));
             wait_until(LONG, || waiting.is_finished() || self.server.members("jobs-seen") == 2);
-            std::thread::sleep(ms(300));
+            self.server.await_answers("jobs-seen");
             reader.release_wait(LONG).unwrap();
             waiting.join().unwrap()
         })
@@ -332,14 +334,17 @@ fn writers_without_tickets_all_get_the_lock() {
         words.retain(|word| *word != lacking);
         let setup = Setup::new(&words);
         let locks: Vec<_> = (0..8).map(|_| lock(&setup.client, "jobs")).collect();
+        let holder = setup.held_by_another("jobs", Mode::Exclusive);
         std::thread::scope(|scope| {
             for lock in &locks {
                 scope.spawn(|| {
                     lock.acquire(wait(10_000)).unwrap();
-                    std::thread::sleep(ms(10));
                     lock.release().unwrap();
                 });
             }
+            // Only a writer that meets a crowd asks for a ticket.
+            assert!(wait_until(LONG, || setup.server.members("jobs") == 9));
+            holder.release().unwrap();
         });
         let tickets: Option<u64> = setup.server.run(&["GET", "jobs-lock-line"]);
         assert_eq!(tickets.is_some(), lacking == "+expire", "without {lacking}");

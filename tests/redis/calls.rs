@@ -132,8 +132,8 @@ fn dropping_a_held_lock_frees_it_at_once() {
             waiter.acquire(wait(10_000)).unwrap();
             Instant::now()
         });
-        assert!(wait_until(LONG, || server.members("jobs") == 2));
-        std::thread::sleep(ms(100));
+        server.await_waiters("jobs", 1);
+        server.await_answers("jobs");
         let dropped = Instant::now();
         drop(holder);
         let took = waiting.join().unwrap().saturating_duration_since(dropped);

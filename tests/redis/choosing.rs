@@ -59,7 +59,9 @@ fn a_cut_off_holder_learns_its_loss_before_the_next_grant() {
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| next.acquire(wait(20_000)).map(|()| Instant::now()));
             server.await_waiters("jobs", 1);
-            std::thread::sleep(ms(300 + phase));
+            server.await_answers("jobs");
+            // The cut comes at different times between two health checks.
+            std::thread::sleep(ms(phase));
             proxy.swallow(BOTH_WAYS);
             let since = Instant::now();
             holder.await_line("lost", LONG);

@@ -7,6 +7,7 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 use crate::support::features::{Feature, has};
+use crate::support::scripts::statistic;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, skip, wait_until};
@@ -122,10 +123,13 @@ fn a_clock_change_does_not_change_a_timeout() {
     holder.expect("x", "got x");
     let mut waiter = clock.worker(&server.url(), "stepped", &[]);
     waiter.expect("ready", "ready");
+    // A count of the members could miss the short stay of the waiter.
+    let subscriptions = || statistic(&server, "subscribe", "calls");
     for step in STEPS {
+        let before = subscriptions();
         let begun = Instant::now();
         waiter.tell("x 600");
-        std::thread::sleep(ms(200));
+        assert!(wait_until(LONG, || subscriptions() > before), "the waiter does not join");
         clock.set(step);
         waiter.await_line("Timeout", LONG);
         let took = begun.elapsed();
@@ -213,7 +217,7 @@ fn check_order_with_skewed_clocks(before: usize) {
         }
         waiter.tell("x 60000");
         server.await_waiters("skewed", number as u64 + 1);
-        std::thread::sleep(ms(10));
+        server.await_answers("skewed");
         waiters.push(waiter);
     }
     holder.expect("r", "released");

@@ -45,14 +45,15 @@ fn acquire_and_release(lock: &Lock) {
 fn a_free_lock_takes_seven_commands_for_acquire_and_release() {
     needs!(Subcommands);
     let server = Server::start();
-    let lock = seldom_checked_lock(&client(&server.url()), NAME);
+    let own = client(&server.url());
+    let lock = seldom_checked_lock(&own, NAME);
     acquire_and_release(&lock);
-    std::thread::sleep(ms(50));
+    own.flush(LONG).unwrap();
     let caused = caused(&server, || {
         for _ in 0..10 {
             acquire_and_release(&lock);
         }
-        std::thread::sleep(ms(50));
+        own.flush(LONG).unwrap();
     });
     let expected = [
         ("client|setname", 20),
@@ -164,7 +165,7 @@ fn caused_at_rest(waiters: usize) -> (BTreeMap<String, u64>, u64) {
             scope.spawn(|| lock.acquire(Wait::Forever).unwrap_err());
             server.await_waiters(NAME, number as u64);
         }
-        // Wait until the queue is at rest.
+        // The longer a waiter has waited, the less often it asks. The limits are for the time after these seconds.
         std::thread::sleep(ms(4_000));
         let caused = caused_in(&server, 5);
         // Close the holder last. Otherwise the next waiter would get the lock before it is closed.
@@ -223,7 +224,7 @@ fn the_first_waiter_counts_fifty_times_a_second() {
     std::thread::scope(|scope| {
         scope.spawn(|| waiter.acquire(Wait::For(LONG)).unwrap());
         server.await_waiters(NAME, 1);
-        std::thread::sleep(ms(200));
+        server.await_answers(NAME);
         let (caused, seconds) = caused_in(&server, 3);
         let counts = caused["pubsub|numsub"];
         let least = if is_exact() { 50 } else { 1 };

@@ -29,7 +29,7 @@ fn gather(server: &Server, mode: Mode) -> Crowd {
             assert_eq!(holders, 1, "with {count} waiters");
             waiters == count
         }));
-        // The earlier ones count the members again.
+        // In this time the earlier waiters count the members again, which must not give one of them the lock.
         std::thread::sleep(ms(30));
         assert!(crowd.locks.iter().all(|lock| !lock.is_held()), "with {count} waiters");
     }

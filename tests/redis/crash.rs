@@ -147,6 +147,7 @@ fn the_first_waiter_that_survives_follows_a_killed_holder() {
         queues.iter().for_each(|queue| _ = queue.waiters[killed].await_line("got x", LONG));
         let took = since.elapsed();
         assert!(took < at_most(limit), "{took:?} after {killed} waiters were killed");
+        // No other waiter may follow.
         std::thread::sleep(ms(100));
         assert!(queues.iter().all(Queue::is_silent), "out of turn");
     }

@@ -64,6 +64,8 @@ fn ten_thousand_invalid_messages_change_nothing() {
                 assert!(!waiter.is_held(), "{number}: two hold");
             }
         }
+        server.await_answers(NAME);
+        // Both have read all messages. Their timers must not change anything either.
         std::thread::sleep(ms(300));
         assert!(holder.is_held() && !waiter.is_held());
         holder.release().unwrap();

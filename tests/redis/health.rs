@@ -18,6 +18,7 @@ fn check_report(interval: u64) {
     let (sender, losses) = channel();
     lock.on_lost(Some(Box::new(move |loss| sender.send((loss.reason, Instant::now())).unwrap())));
     lock.acquire(Wait::Default).unwrap();
+    // The lock outlasts two health checks on a working path.
     std::thread::sleep(ms(interval * 2));
     assert!(lock.is_held());
     proxy.swallow(BOTH_WAYS);

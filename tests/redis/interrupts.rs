@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::support::fake::Fake;
+use crate::support::locks::census;
 use crate::support::nowhere::{UNKNOWN_HOST, unanswered_port};
 use crate::support::timing::at_most;
 use crate::support::{Server, field, wait_until};
@@ -14,7 +15,8 @@ use crate::{LONG, lone_lock, ms, soon, status, wait};
 /// The longest time from the cancel or close to the end of the acquire.
 const AT_ONCE: Duration = ms(250);
 
-/// Starts an acquire, and ends it `pause` milliseconds after it is `under_way`. Returns its status.
+/// Starts an acquire, and ends it `pause` milliseconds after it is `under_way`. Returns its status. The pause only
+/// varies what the acquire is doing at its end.
 fn end(lock: &Lock, under_way: impl Fn() -> bool, pause: u64, how: impl Fn(&Lock)) -> Status {
     std::thread::scope(|scope| {
         let acquire = scope.spawn(|| (status(lock.acquire(Wait::Forever)), Instant::now()));
@@ -71,7 +73,7 @@ fn a_close_ends_a_wait_and_leaves_the_channel() {
     let server = Server::start();
     let (holder, waiter) = (lone_lock(&server.url(), "jobs"), lone_lock(&server.url(), "jobs"));
     holder.acquire(wait(5_000)).unwrap();
-    let ended = end(&waiter, || server.members("jobs") == 2, 20, Lock::close);
+    let ended = end(&waiter, || census(&server.url(), "jobs") == (1, 1), 20, Lock::close);
     assert_eq!(ended, Status::Cancelled);
     assert!(wait_until(soon(), || server.members("jobs") == 1));
     assert_eq!(status(waiter.try_acquire()), Status::Invalid);
@@ -102,6 +104,7 @@ fn a_cancel_during_a_grant_gives_a_true_result() {
                 end();
             }
             holder.release().unwrap();
+            // Each round meets another moment of the hand-over.
             std::thread::sleep(Duration::from_micros(round * 5));
             end();
             match acquire.join().unwrap() {

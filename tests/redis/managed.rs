@@ -209,6 +209,7 @@ fn a_pooled_connection_to_an_old_address_is_not_used() {
         };
         assert_eq!(enter(), [1, 0]);
         let first = kept().expect("the client kept no connection");
+        // The client trusts an address for 2 s, and then looks the name up again.
         std::thread::sleep(ms(2_500));
         assert_eq!((enter(), kept()), ([1, 0], Some(first)), "the connection was not reused");
         cable.hosts(&format!("127.0.0.3 {NAME}\n"));

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use crate::support::Server;
 use crate::support::netns::Cable;
 use crate::support::proxy::{BOTH_WAYS, Proxy, SILENCES};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
-use crate::support::{Server, wait_until};
 use crate::{LONG, lone_lock, ms, together, wait};
 
 const INTERVALS: [u64; 3] = [200, 500, 2_000];
@@ -64,6 +64,7 @@ fn a_holder_learns_of_silence_in_either_direction() {
     }
     // The holders in the order in which they have to be told.
     all.sort_by_key(|(interval, _)| *interval);
+    // The holders with short intervals have had health checks before the fault.
     std::thread::sleep(ms(1_000));
     let since = Instant::now();
     for (silence, proxy) in &paths {
@@ -85,8 +86,8 @@ fn a_cut_off_waiter_times_out_and_is_passed_over() {
     server.await_waiters("jobs", 1);
     let mut next = Worker::spawn(&server.url(), "jobs");
     next.tell("x 30000");
-    assert!(wait_until(LONG, || server.members("jobs") == 3));
-    std::thread::sleep(ms(100));
+    server.await_waiters("jobs", 2);
+    server.await_answers("jobs");
     proxy.swallow(BOTH_WAYS);
     holder.release().unwrap();
     let released = Instant::now();
@@ -115,6 +116,7 @@ fn far_worker(server: &Server, cable: &Cable, name: &str, interval: u64) -> Work
 fn a_cut_cable_is_reported_and_locks_work_afterwards() {
     let Some((server, cable)) = far_apart() else { return };
     let mut holders = holders(|name, interval| far_worker(&server, &cable, name, interval));
+    // The holders with short intervals have had health checks before the fault.
     std::thread::sleep(ms(1_000));
     cable.cut();
     let since = Instant::now();
@@ -127,6 +129,7 @@ fn a_cut_cable_is_reported_and_locks_work_afterwards() {
     cut_off.expect("x 1000", "Unresponsive");
     assert!(begun.elapsed() < at_most(ms(1_000 + MARGIN)), "{:?}", begun.elapsed());
     cut_off.tell("x 30000");
+    // The cut lasts into this acquire.
     std::thread::sleep(ms(300));
     cable.mend();
     for (interval, holder) in &mut holders[1..] {
@@ -175,7 +178,7 @@ fn waiters_keep_their_order() {
         server.await_waiters("jobs", 1 + number);
         waiters.push(waiter);
     }
-    std::thread::sleep(ms(200));
+    server.await_answers("jobs");
     cable.cut();
     std::thread::sleep(ms(1_200));
     cable.mend();

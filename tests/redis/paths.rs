@@ -24,8 +24,7 @@ fn waiters_on_slow_paths_are_served_in_order() {
         server.await_waiters("slow", 1 + number as u64);
         waiters.push(waiter);
     }
-    // Leave the last waiter time to learn of the others.
-    std::thread::sleep(ms(1_500));
+    server.await_answers("slow");
     holder.release().unwrap();
     for waiter in &mut waiters {
         waiter.await_line("got x", LONG);
@@ -47,7 +46,7 @@ fn a_waiter_that_receives_nothing_blocks_for_a_bounded_time() {
         waiter.tell("x 60000");
         server.await_waiters("half", 1 + number as u64);
     }
-    std::thread::sleep(ms(100));
+    server.await_answers("half");
     proxy.swallow(&[Direction::ToClient]);
     holder.release().unwrap();
     let took = waiters[1].await_line("got x", LONG);
@@ -66,7 +65,7 @@ fn a_waiter_replaces_a_silent_connection() {
     let mut waiter = Worker::spawn_with(&proxy.url(), "half", &["connect_ms=1000"]);
     waiter.tell("x 30000");
     server.await_waiters("half", 1);
-    std::thread::sleep(ms(100));
+    server.await_answers("half");
     proxy.silence_open_connections();
     // The holder, and the waiter's old and new connection.
     assert!(wait_until(at_most(ms(3_000)), || server.members("half") == 3));

@@ -107,7 +107,7 @@ fn survive_a_kill(server: &Server, what: &str) {
     let mut next = Worker::spawn(&server.url(), "kills");
     next.tell("x 10000");
     server.await_waiters("kills", 1);
-    std::thread::sleep(ms(100));
+    server.await_answers("kills");
     holder.kill();
     let took = next.await_line("got x", LONG);
     println!("{what}: next after {took:?}");

@@ -7,8 +7,8 @@ use std::time::Instant;
 use portalock::Wait;
 
 use crate::queue::Queue;
-use crate::support::cut_off::side_by_side;
-use crate::support::proxy::Proxy;
+use crate::support::cut_off::{Topology, side_by_side};
+use crate::support::proxy::{Direction, Proxy};
 use crate::support::worker::Worker;
 use crate::support::{Server, signal, stop, wait_until};
 use crate::{LONG, lone_lock, ms, soon, wait};
@@ -62,8 +62,8 @@ fn harmless_pauses_cost_no_lock_and_no_place() {
         let mut queue = Queue::held_at(url, server, members[0]);
         for options in &members[1..] {
             queue.add_waiter(options);
-            std::thread::sleep(ms(100));
         }
+        queue.server.await_answers("jobs");
         let stopped = match victim {
             Victim::Member(number) => vec![queue.members().nth(number).unwrap().pid()],
             Victim::AllMembers => queue.members().map(Worker::pid).collect(),
@@ -78,6 +78,7 @@ fn harmless_pauses_cost_no_lock_and_no_place() {
             stopped.iter().for_each(|pid| signal(*pid, libc::SIGCONT));
             std::thread::sleep(ms(after));
         }
+        // No member may report a grant or a loss.
         std::thread::sleep(ms(100));
         assert!(queue.is_silent());
         queue.holder.expect("held", "true");
@@ -108,7 +109,7 @@ fn a_delayed_event_grants_no_lock() {
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| far.acquire(wait(20_000)));
             server.await_waiters("jobs", 1);
-            std::thread::sleep(ms(200));
+            server.await_answers("jobs");
             proxy.hold();
             let acquire = scope.spawn(|| next.acquire(wait(20_000)));
             assert!(wait_until(LONG, || server.members("jobs") == 3));
@@ -128,17 +129,17 @@ fn a_delayed_event_grants_no_lock() {
 fn a_process_paused_during_its_join_asks_again() {
     for pause in [1_500, 3_000] {
         let server = Server::start();
-        let mut paused = Worker::spawn(&server.url(), "jobs");
+        let network = Topology::of(&server).network();
+        let mut paused = Worker::spawn(&network.url, "jobs");
         paused.expect("x 5000", "got x");
         paused.expect("r", "released");
         // With RESP2, the join would wait in the process for the last reply to the release.
-        std::thread::sleep(ms(300));
-        server.stop();
+        paused.expect("flush", "flushed");
+        network.silence(&[Direction::ToClient]);
         paused.tell("x 20000");
-        std::thread::sleep(ms(50));
-        paused.stop();
-        server.cont();
         assert!(wait_until(LONG, || server.members("jobs") == 1));
+        paused.stop();
+        network.mend();
         let next = lone_lock(&server.url(), "jobs");
         next.acquire(wait(20_000)).unwrap();
         std::thread::sleep(ms(pause));
@@ -162,6 +163,7 @@ fn a_paused_observer_does_not_delay_a_hand_over() {
     let mut observer = Worker::spawn(&server.url(), "jobs");
     observer.tell("holders 10");
     observer.stop();
+    // The stop outlasts the observer's timeout.
     std::thread::sleep(ms(200));
     std::thread::scope(|scope| {
         let acquire = scope.spawn(|| second.acquire(Wait::For(LONG)));

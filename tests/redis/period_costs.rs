@@ -92,6 +92,7 @@ fn a_waiter_behind_a_period_asks_seldom_and_still_sees_an_eviction() {
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| waiter.acquire(Wait::For(LONG * 3)));
             server.await_waiters(name, 0);
+            // The limits are for a waiter that has waited for this long.
             std::thread::sleep(ms(2_200));
             let (before, begun) = (server.command_counts(), Instant::now());
             std::thread::sleep(ms(1_000));

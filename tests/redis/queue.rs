@@ -25,7 +25,7 @@ impl Queue {
         let server = Server::start();
         let mut queue = Self::held_at(server.url(), server, options);
         (0..waiters).for_each(|_| queue.add_waiter(options));
-        std::thread::sleep(ms(100));
+        queue.server.await_answers("jobs");
         queue
     }
 
@@ -53,6 +53,7 @@ impl Queue {
     pub fn serve(&mut self, order: impl IntoIterator<Item = usize>) {
         for number in order {
             self.waiters[number].await_line("got x", LONG);
+            // No other waiter may follow.
             std::thread::sleep(ms(20));
             assert!(self.is_silent(), "while waiter {number} holds the lock");
             self.waiters[number].expect("r", "released");

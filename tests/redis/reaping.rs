@@ -15,8 +15,10 @@ use crate::{LONG, PASSED, client, logged, lone_lock, ms, soon, wait};
 /// When the waiter comes to a holder that is stopped.
 #[derive(Clone, Copy, Debug)]
 enum Comes {
-    /// So many milliseconds before the stop.
-    Before(u64),
+    /// Before the stop, so that it may not have met the holder yet.
+    JustBefore,
+    /// Before the stop, and the holder has answered it.
+    Before,
     /// After the stop, with this order.
     After(&'static str),
 }
@@ -27,11 +29,11 @@ fn a_stopped_holder_is_reaped_in_the_documented_time_and_told_later() {
     // The options of both, the waiter, the time until its grant, and the least time for which the holder is stopped.
     let rows: [(&[&str], _, _, _); 6] = [
         (&[], Comes::After("x 20000"), (PASSED.start, PASSED.end), 0),
-        (&[], Comes::Before(0), (ms(0), ms(6_000)), 10_000),
+        (&[], Comes::JustBefore, (ms(0), ms(6_000)), 10_000),
         (&["unavailable_ms=200"], Comes::After("try"), (ms(200), ms(2_200)), 0),
-        (&["unavailable_ms=200"], Comes::Before(300), (ms(200), ms(2_400)), 0),
+        (&["unavailable_ms=200"], Comes::Before, (ms(200), ms(2_400)), 0),
         (&["unavailable_ms=1000"], Comes::After("try"), (ms(1_000), ms(3_000)), 0),
-        (&["unavailable_ms=1000"], Comes::Before(300), (ms(1_000), ms(4_000)), 0),
+        (&["unavailable_ms=1000"], Comes::Before, (ms(1_000), ms(4_000)), 0),
     ];
     side_by_side(&rows, |(options, comes, (least, most), stopped), name| {
         let server = Server::start();
@@ -39,10 +41,12 @@ fn a_stopped_holder_is_reaped_in_the_documented_time_and_told_later() {
             [(); 2].map(|()| Worker::spawn_with(&server.url(), name, options));
         holder.expect("x", "got x");
         waiter.expect("ready", "ready");
-        if let Comes::Before(earlier) = comes {
+        if let Comes::JustBefore | Comes::Before = comes {
             waiter.tell("x 20000");
             server.await_waiters(name, 1);
-            std::thread::sleep(ms(earlier));
+        }
+        if let Comes::Before = comes {
+            server.await_answers(name);
         }
         holder.stop();
         let begun = Instant::now();
@@ -90,6 +94,7 @@ fn a_waiter_that_was_stopped_reaps_no_member() {
     for pause in [100, 1_200, 3_000] {
         waiter.tell("x 9000");
         assert!(wait_until(soon(), || server.members("patient") == 2));
+        // The stops come at different times of the wait.
         std::thread::sleep(ms(pause / 10));
         waiter.stop();
         std::thread::sleep(ms(pause));
@@ -135,7 +140,6 @@ fn observers_report_silent_members_and_reap_silent_ends_them() {
     let reaped = client.reap_silent("looked at", ms(800)).unwrap();
     assert_eq!((reaped.alive, reaped.killed), (1, 0));
     holder.stop();
-    std::thread::sleep(ms(50));
     let error = client.holders("looked at", ms(400)).unwrap_err();
     assert_eq!(error.status(), portalock::Status::Unclear);
     assert_eq!(server.members("looked at"), 1, "the observer ended the holder");
@@ -192,6 +196,7 @@ fn overlapping_short_acquires_get_past_a_dead_host() {
                         }
                     }
                 });
+                // Spread the threads over one timeout, so that their acquires overlap.
                 std::thread::sleep(ms(30));
             }
         });

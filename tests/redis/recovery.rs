@@ -1,9 +1,11 @@
 //! Servers that fail for a while and recover, as holders, waiters and idle clients see it.
 
+use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use portalock::{Lock, Mode, Status, Wait};
+use portalock::{Client, Lock, Mode, Status, Wait};
 
+use crate::support::locks::await_stall;
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -23,13 +25,14 @@ fn assert_fails(lock: &Lock, span: u64, expected: Status, word: &str) {
     assert!(!lock.is_held());
 }
 
-/// Acquires while the server has a fault. `end` ends the fault.
-fn outlast(lock: &Lock, trouble: Duration, end: impl FnOnce()) {
+/// Acquires while the server has a fault. The fault lasts for `trouble` after the acquire has met it, and then `end` ends it.
+fn outlast(client: &Client, lock: &Lock, trouble: Duration, end: impl FnOnce()) {
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {
             lock.acquire(wait(15_000)).unwrap();
             Instant::now()
         });
+        await_stall(client);
         std::thread::sleep(trouble);
         let ending = Instant::now();
         end();
@@ -73,7 +76,7 @@ fn a_waiter_without_its_server_reports_the_cause() {
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| assert_fails(&waiter, 1_500, Status::Refused, "refused"));
         server.await_waiters("jobs", 1);
-        std::thread::sleep(ms(100));
+        server.await_answers("jobs");
         server.kill();
         waiting.join().unwrap();
     });
@@ -134,16 +137,24 @@ fn a_health_check_that_a_busy_server_refuses_reports_a_loss() {
 #[test]
 fn an_answer_that_a_busy_server_refuses_costs_no_lock() {
     let server = busy_server();
-    let proxy = Proxy::before(server.port());
+    let (sender, replies) = channel();
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_reply() {
+            _ = sender.send(piece.text().into_owned());
+        }
+    });
+    let await_reply = |text: &str| while !replies.recv_timeout(LONG).expect(text).contains(text) {};
     let mut holder = Worker::spawn_with(&proxy.url(), "jobs", &["health_ms=0"]);
     holder.expect("x", "got x");
+    // The proxy reads no further than the first piece that it holds back, so that piece has to be the ping.
+    holder.expect("flush", "flushed");
     proxy.hold();
     let mut waiter = Worker::spawn(&server.url(), "jobs");
     waiter.tell("x 60000");
-    assert!(wait_until(LONG, || server.members("jobs") == 2));
+    await_reply(r#""message":"ping""#);
     let script = keep_busy(&server);
     proxy.resume();
-    std::thread::sleep(ms(200));
+    await_reply("-BUSY");
     server.run::<()>(&["SCRIPT", "KILL"]);
     script.join().unwrap();
     assert_eq!(holder.line(ms(500)), None);
@@ -167,9 +178,10 @@ fn a_full_server_keeps_its_members_and_new_clients_wait() {
     };
     // One connection is the test's, and one is the holder's.
     set(2);
-    let other = lone_lock(&server.url(), "other");
+    let newcomer = client(&server.url());
+    let other = lock(&newcomer, "other");
     assert_fails(&other, 300, Status::Server, "no room");
-    outlast(&other, ms(500), || set(100));
+    outlast(&newcomer, &other, ms(500), || set(100));
     assert!(holder.is_silent(ms(100)));
     holder.expect("r", "released");
 }
@@ -193,7 +205,7 @@ fn assert_waits_for_writes(server: &Server, refusal: &str, mend: impl FnOnce()) 
     // Readers draw no token.
     fenced.acquire_mode(Mode::Shared, Wait::For(soon())).unwrap();
     fenced.release().unwrap();
-    outlast(&fenced, ms(300), mend);
+    outlast(&client, &fenced, ms(300), mend);
     assert!(fenced.fencing_token().is_some());
 }
 
@@ -226,6 +238,7 @@ fn without_persistence_only_fenced_acquires_wait() {
     client(&server.url()).ping(LONG).unwrap();
     let checked = lone_lock(&server.url(), "checked");
     checked.acquire(wait(5_000)).unwrap();
+    // After this time without a message, a check or a release has to ask the server.
     std::thread::sleep(ms(700));
     checked.check().unwrap();
     std::thread::sleep(ms(700));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Lock, LossReason, Mode, Status, Wait};
 
-use crate::support::locks::{unchecked_lock, watch};
+use crate::support::locks::{spawn_waiter, unchecked_lock, waiting_in, watch};
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -186,11 +186,11 @@ fn a_waiting_release_reports_the_end_of_its_connection() {
         with_an_unreported_loss(|lock, path| {
             let losses = watch(lock);
             std::thread::scope(|scope| {
-                let release = scope.spawn(|| match confirm {
+                let has_begun = || !lock.is_held();
+                let release = spawn_waiter(scope, has_begun, || match confirm {
                     None => lock.release(),
                     Some(limit) => lock.release_wait(limit),
                 });
-                std::thread::sleep(ms(200));
                 path.resume();
                 assert_eq!(status(release.join().unwrap()), Status::Lost);
             });
@@ -260,8 +260,7 @@ fn release_wait_reports_a_loss_if_the_server_dies() {
     lock.acquire(wait(5_000)).unwrap();
     server.stop();
     std::thread::scope(|scope| {
-        let release = scope.spawn(|| lock.release_wait(LONG));
-        std::thread::sleep(ms(100));
+        let release = spawn_waiter(scope, || !lock.is_held(), || lock.release_wait(LONG));
         server.kill();
         assert_eq!(status(release.join().unwrap()), Status::Lost);
     });
@@ -279,6 +278,7 @@ fn hand_over(mode: Mode, act: impl Fn(&Lock) -> portalock::Result<()>, expected:
     std::thread::scope(|scope| {
         let follow = scope.spawn(|| next.acquire_mode(mode, Wait::For(LONG)));
         std::thread::sleep(QUIET);
+        assert!(wait_until(LONG, || follow.is_finished() || waiting_in(&client) == 1));
         // After `UNAVAILABLE` of silence the lock would not be handed over. So the release does not wait for the kill, which
         // can be slow, and which the client cannot see yet.
         let kill = expected.map(|_| {

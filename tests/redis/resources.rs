@@ -155,6 +155,12 @@ fn a_thousand_acquires_leave_no_descriptor_open() {
     });
 }
 
+fn sockets_of(worker: &Worker) -> usize {
+    let descriptors = std::fs::read_dir(format!("/proc/{}/fd", worker.pid())).unwrap();
+    let targets = descriptors.flatten().filter_map(|entry| entry.path().read_link().ok());
+    targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count()
+}
+
 /// A first acquire, a later one, and one that has to look up the host get the same status and
 /// message.
 #[test]
@@ -165,10 +171,11 @@ fn a_process_recovers_from_its_limit_of_open_files() {
         let mut worker = Worker::spawn(&url, "jobs");
         if !is_first {
             worker.expect("x 5000", "got x");
+            let others = sockets_of(&worker) - server.connections_per_member();
             // Otherwise the acquire could use a pooled connection, or the descriptor of one.
             server.run::<()>(&["CLIENT", "KILL", "TYPE", "pubsub"]);
             worker.await_line("lost", LONG);
-            std::thread::sleep(std::time::Duration::from_millis(200));
+            assert!(wait_until(LONG, || sockets_of(&worker) <= others));
         }
         worker.expect("starve", "starved");
         worker.expect("x 300", "TooManyFiles");

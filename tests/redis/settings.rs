@@ -54,6 +54,7 @@ fn the_servers_timeout_ends_resp2_locks_with_rare_checks() {
         let (_, loss) = losses.recv_timeout(LONG).expect("the holder was not told");
         assert_eq!(loss.reason, LossReason::Disconnected, "{loss:?}");
         assert_eq!(status(seldom.release()), Status::Lost);
+        // The holder and its waiter outlast twice the server's timeout.
         std::thread::sleep(ms(4_000));
         often.verify(LONG).unwrap();
         assert_eq!(server.members("often"), 2, "the waiter lost its place");

@@ -107,7 +107,8 @@ fn several_stopped_members_are_reaped_and_the_order_stays() {
     queue.holder.await_line("lost", soon());
     // The reaped holder queues again, behind the last waiter.
     queue.holder.tell("x 20000");
-    std::thread::sleep(ms(200));
+    assert!(wait_until(LONG, || queue.server.members("jobs") == 2));
+    queue.server.await_answers("jobs");
     queue.waiters[3].expect("r", "released");
     queue.holder.await_line("got x", at_most(REAPED));
 }

@@ -1,7 +1,7 @@
 //! Acquires that the keep-alive thread carries out, and the events that report them.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use portalock::{
     Client, ClientOptions, Error, Event, EventKind, Lock, LockOptions, LossReason, MAX_EVENTS,
@@ -9,6 +9,7 @@ use portalock::{
 };
 
 use crate::support::fake::Fake;
+use crate::support::locks::spawn_waiter;
 use crate::support::nowhere::{UNKNOWN_HOST, unanswered_port};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -76,7 +77,7 @@ fn started_acquires_end_with_the_status_of_waiting_ones() {
     assert_eq!(outcome, Ok(Status::Timeout));
     assert_eq!(start(&lock, Mode::Shared, Wait::Once).recv_timeout(LONG), Ok(Status::Locked));
     let outcome = start(&lock, Mode::Exclusive, Wait::Forever);
-    std::thread::sleep(ms(30));
+    server.await_waiters("jobs", 1);
     lock.cancel();
     assert_eq!(outcome.recv_timeout(LONG), Ok(Status::Cancelled));
     assert!(wait_until(LONG, || server.members("jobs") == 1));
@@ -95,6 +96,7 @@ fn a_cancel_ends_a_started_acquire_without_a_server() {
         for pause in [0, 5, 100] {
             let lock = lone_lock(url, "jobs");
             let outcome = start(&lock, Mode::Exclusive, Wait::Forever);
+            // The pause only varies what the acquire is doing at its end.
             std::thread::sleep(ms(pause));
             let begun = Instant::now();
             lock.cancel();
@@ -112,6 +114,7 @@ fn a_closed_lock_drops_its_callback_and_leaves_the_channel() {
     for pause in [0, 1, 5, 30] {
         let lock = lone_lock(&server.url(), "jobs");
         let outcome = start(&lock, Mode::Exclusive, Wait::Forever);
+        // The pause only varies what the acquire is doing at its end.
         std::thread::sleep(ms(pause));
         drop(lock);
         // The callback has been dropped without a call.
@@ -386,8 +389,8 @@ fn a_closed_lock_has_no_events() {
 fn closing_the_event_queue_ends_a_wait_for_events() {
     let client = Client::new("unix:///nowhere", ClientOptions::new()).unwrap();
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| client.next_event(None).map(drop));
-        std::thread::sleep(Duration::from_millis(50));
+        // No statistic counts this wait, but the thread sleeps only there.
+        let waiting = spawn_waiter(scope, || true, || client.next_event(None).map(drop));
         client.close_events();
         assert_eq!(status(waiting.join().unwrap()), Status::Invalid);
     });

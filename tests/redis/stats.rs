@@ -49,6 +49,7 @@ fn assert_changes_beside(
     };
     // The keep-alive thread may count a moment after its work is visible.
     wait_until(soon(), || changes() == wanted);
+    // No further change may follow.
     std::thread::sleep(ms(20));
     assert_eq!(changes(), wanted);
 }
@@ -75,8 +76,7 @@ fn acquire_during<R>(
         let has_joined =
             || waiting_in(client) == 1 && (is_unseen || server.members(lock.name()) > members);
         let waiting = spawn_waiter(scope, has_joined, || lock.acquire(Wait::For(LONG)));
-        // Leave the waiter time to ask the other members.
-        std::thread::sleep(ms(60));
+        server.await_answers(lock.name());
         let result = meanwhile();
         (waiting.join().unwrap(), result)
     })
@@ -336,6 +336,8 @@ fn held_and_waiting_locks_can_be_read_at_any_time() {
         acquire_during(server, &client, &waiter, || {
             let stats = client.stats().unwrap();
             assert_eq!((stats.held, stats.waiting), (1, 1));
+            // Make the wait long enough to pass the first buckets.
+            std::thread::sleep(ms(60));
             holder.release().unwrap();
         })
         .0

@@ -78,6 +78,7 @@ fn run_random_operations(pause_server: bool) {
             server.stop();
             std::thread::sleep(PAUSE);
             server.cont();
+            // The load goes on after the long pause.
             std::thread::sleep(ms(300));
         }
     });

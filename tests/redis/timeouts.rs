@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Error, Lock, LockOptions, Status, Wait};
 
-use crate::support::locks::{census, lone_locks};
+use crate::support::locks::{await_stall, census, lone_locks};
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
@@ -60,7 +60,7 @@ fn a_waiter_times_out_although_the_server_stops() {
         });
         // On a busy machine the timeout can be over before this thread sees the waiter.
         assert!(wait_until(LONG, || server.members("jobs") == 2 || waiting.is_finished()));
-        std::thread::sleep(ms(50));
+        server.await_answers("jobs");
         server.stop();
         let outcome = waiting.join();
         server.cont();
@@ -118,16 +118,17 @@ fn a_timeout_on_a_reused_connection_leaves_no_member() {
     server.cont();
     assert_eq!(status(outcome), Status::Unresponsive);
     assert!(wait_until(soon(), || server.members("jobs") == 0), "{:?}", server.clients());
+    // No late grant may follow.
     std::thread::sleep(ms(50));
     assert!(!after.is_held());
     assert_eq!(server.members("jobs"), 0);
     after.acquire(wait(5_000)).unwrap();
 }
 
-fn lock_that_fails_when_locked(url: &str) -> Lock {
+fn lock_that_fails_when_locked(client: &Client) -> Lock {
     let mut options = LockOptions::new();
     options.fail_when_locked(true);
-    crate::client(url).lock("jobs", options).unwrap()
+    client.lock("jobs", options).unwrap()
 }
 
 /// `fail_when_locked` is about other holders, not about a server that does not answer.
@@ -135,7 +136,8 @@ fn lock_that_fails_when_locked(url: &str) -> Lock {
 fn fail_when_locked_still_waits_for_the_server() {
     let mut server = Server::start();
     server.kill();
-    let lock = lock_that_fails_when_locked(&server.url());
+    let own = crate::client(&server.url());
+    let lock = lock_that_fails_when_locked(&own);
     let timed = |wait| {
         let begun = Instant::now();
         let status = status(lock.acquire(wait));
@@ -146,11 +148,11 @@ fn fail_when_locked_still_waits_for_the_server() {
     assert!(timed(Wait::Once) < at_most(ms(SPAN)));
     std::thread::scope(|scope| {
         let acquire = scope.spawn(|| lock.acquire(Wait::Forever));
-        std::thread::sleep(ms(100));
+        await_stall(&own);
         server.restart();
         acquire.join().unwrap().unwrap();
     });
-    let other = lock_that_fails_when_locked(&server.url());
+    let other = lock_that_fails_when_locked(&crate::client(&server.url()));
     let begun = Instant::now();
     assert_eq!(status(other.acquire(Wait::For(LONG))), Status::Locked);
     assert!(begun.elapsed() < soon());
@@ -210,7 +212,7 @@ fn a_timeout_below_the_round_trip_ends_with_the_first_answer() {
         let path = Proxy::far(server.port(), ms(span));
         for (lock, expected) in [
             (lone_lock(&path.url(), "jobs"), Status::Timeout),
-            (lock_that_fails_when_locked(&path.url()), Status::Locked),
+            (lock_that_fails_when_locked(&crate::client(&path.url())), Status::Locked),
         ] {
             for _ in 0..2 {
                 let begun = Instant::now();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use portalock::{Status, Wait};
 
 use crate::support::fake::{Fake, answer};
+use crate::support::locks::await_stall;
 use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -19,10 +20,11 @@ fn an_acquire_waits_for_an_endless_script_and_names_it() {
     let error = failure(lone_lock(&server.url(), "jobs").acquire(wait(300)));
     assert_eq!(error.status(), Status::Server, "{error}");
     assert!(error.message().contains("BUSY") && error.is_retryable(), "{error}");
-    let lock = lone_lock(&server.url(), "jobs");
+    let own = client(&server.url());
+    let lock = crate::lock(&own, "jobs");
     std::thread::scope(|scope| {
         let acquire = scope.spawn(|| lock.acquire(wait(20_000)));
-        std::thread::sleep(ms(300));
+        await_stall(&own);
         server.run::<()>(&["SCRIPT", "KILL"]);
         acquire.join().unwrap().unwrap();
     });

@@ -8,6 +8,7 @@ use portalock::{Client, ClientOptions, Error, LockOptions, Status};
 
 use crate::support::Server;
 use crate::support::fake::{Fake, PASSWORD, answer, swallow};
+use crate::support::locks::await_stall;
 use crate::support::nowhere::{UNKNOWN_HOST, closed_port};
 use crate::support::timing::at_most;
 use crate::{LONG, failure, ms, wait};
@@ -216,10 +217,11 @@ fn a_server_at_its_client_limit_is_reported() {
 fn an_acquire_uses_a_server_that_starts_later() {
     let mut server = Server::start();
     server.kill();
-    let lock = crate::lone_lock(&server.url(), "jobs");
+    let own = crate::client(&server.url());
+    let lock = crate::lock(&own, "jobs");
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| lock.acquire(wait(15_000)));
-        std::thread::sleep(ms(200));
+        await_stall(&own);
         server.restart();
         waiting.join().unwrap().unwrap();
     });

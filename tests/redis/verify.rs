@@ -4,10 +4,11 @@ use std::time::Instant;
 
 use portalock::{Status, Wait};
 
+use crate::support::locks::{spawn_waiter, unchecked_lock};
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
-use crate::{LONG, checked_lock, ms, status};
+use crate::{LONG, checked_lock, client, ms, status};
 
 /// A lock without health checks.
 fn unchecked(url: &str) -> portalock::Lock {
@@ -109,12 +110,13 @@ fn a_lost_lock_reports_its_loss_until_the_release() {
 #[test]
 fn a_loss_ends_a_verification() {
     let server = Server::start();
-    let lock = unchecked(&server.url());
+    let own = client(&server.url());
+    let lock = unchecked_lock(&own, "jobs");
     lock.acquire(Wait::Default).unwrap();
     server.stop();
     std::thread::scope(|scope| {
-        let verify = scope.spawn(|| lock.verify(LONG));
-        std::thread::sleep(ms(50));
+        let has_asked = || own.stats().unwrap().health_checks > 0;
+        let verify = spawn_waiter(scope, has_asked, || lock.verify(LONG));
         crate::support::signal(server.pid(), libc::SIGKILL);
         assert_eq!(status(verify.join().unwrap()), Status::Lost);
     });

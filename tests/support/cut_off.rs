@@ -76,6 +76,7 @@ pub fn side_by_side<T: Copy + Debug + Send>(cases: &[T], run: impl Fn(T, &str) +
         for (number, &case) in cases.iter().enumerate() {
             let (thread, run) = (thread::Builder::new().name(format!("{case:?}")), &run);
             thread.spawn_scoped(scope, move || run(case, &format!("jobs{number}."))).unwrap();
+            // Spread the starts, so that the cases do not all need the processor at once.
             sleep(SESSION_TIMEOUT / 4 / cases.len() as u32);
         }
     });
@@ -262,6 +263,7 @@ impl<'a> Topology<'a> {
             for worker in &releasing {
                 worker.await_line("released", LONG);
             }
+            // A loss would show by the next health check.
             sleep(SESSION_TIMEOUT / 4);
             keeping.iter_mut().for_each(|worker| worker.expect("held", "true"));
         }
@@ -302,6 +304,7 @@ impl<'a> Topology<'a> {
             network.silence(BOTH_WAYS);
             holder.stops_before(GRACE, || {
                 let gets_it = || {
+                    // The pause between two short attempts.
                     sleep(Duration::from_millis(300));
                     Worker::ask_new(&kind.url(&self.url), name, kind.worker_options(), order)
                         == "got x"

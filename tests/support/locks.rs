@@ -112,6 +112,12 @@ pub fn waiting_in(client: &Client) -> usize {
     client.stats().unwrap().waiting as usize
 }
 
+/// Waits until an acquire of the client has met a fault of the server, and goes on trying.
+pub fn await_stall(client: &Client) {
+    let is_stalled = || client.stats().unwrap().stalled > 0;
+    assert!(wait_until(LONG, is_stalled), "no acquire waits for the server");
+}
+
 /// The least time until all waiters have come.
 const ARRIVAL: Duration = Duration::from_secs(1);
 /// On a busy machine, waiters that come within this time may overtake each other.

@@ -305,6 +305,17 @@ impl Server {
         assert!(wait_until(process::LONG, have_places), "waiter {waiters} has no place");
     }
 
+    /// Waits until the waiters that have joined have asked the other members, and have read the answers. Each member has to
+    /// be able to answer. The server's counts cannot show this, since a waiter has its place before it knows who is ahead.
+    pub fn await_answers(&self, channel: &str) {
+        // A member reads its messages in order, so its answer to an observer shows that it has dealt with all earlier ones. Each
+        // question thus proves one more step: the waiter's ping, the pongs, the waiter's last count, and the reply to that.
+        let observer = locks::client(&self.url());
+        for _ in 0..4 {
+            observer.holders(channel, process::LONG).unwrap();
+        }
+    }
+
     /// Returns the lines of `CLIENT LIST`.
     pub fn clients(&self) -> Vec<String> {
         let list: String = self.run(&["CLIENT", "LIST"]);

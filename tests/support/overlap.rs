@@ -64,13 +64,16 @@ impl Trial<'_> {
             for _ in 0..4 {
                 scope.spawn(|| self.work(&book));
             }
-            thread::sleep(Duration::from_millis(500));
             let one = |change: &&dyn Fn()| {
                 let made = self.disturb(&book, change);
                 settle();
                 made
             };
-            let all = || changes.iter().map(one).collect();
+            let all = || {
+                let take_turns = || book.holds.lock().unwrap().len() >= 4;
+                assert!(wait_until(LONG, take_turns), "the threads do not take turns");
+                changes.iter().map(one).collect()
+            };
             let made = catch_unwind(AssertUnwindSafe(all));
             book.over.store(true, Ordering::Relaxed);
             made.unwrap()

@@ -116,7 +116,7 @@ impl Worker {
     /// * `x [ms]`, `s [ms]`, `try`, `r`: acquire as a writer or as a reader, try once, release. `q`
     ///   ends the process.
     /// * `holders MS`, `reap MS`, `clock`, `id`, `token`, `why`, `held`, `since loss`: report something.
-    /// * `release`, `verify`: call these functions. `switch NAME` goes on with another lock of the client.
+    /// * `release`, `verify`, `flush`: call these functions. `switch NAME` goes on with another lock of the client.
     /// * `warnings WORD` counts the warnings in the log that have this word.
     /// * `sections COUNT DIR`, `turn WORD FILE`, `woken release|wait|check|held`: see the functions
     ///   below.
@@ -345,6 +345,7 @@ fn obey(client: &Client, lock: &Lock, order: &str) -> String {
         "r" => lock.release_wait(Duration::from_secs(5)).map(|()| "released"),
         "release" => lock.release().map(|()| "released"),
         "verify" => lock.verify(ANSWER).map(|()| "verified"),
+        "flush" => client.flush(ANSWER).map(|()| "flushed"),
         "q" => std::process::exit(0),
         _ => return order.to_owned(),
     };

@@ -31,8 +31,7 @@ impl Setup {
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| waiter.acquire(Wait::For(LONG)));
             self.server.await_waiters("jobs", 1);
-            // Leave the waiter time to ask the holder and to get the answer.
-            std::thread::sleep(ms(500));
+            self.server.await_answers("jobs");
             self.change(rule);
             go(holder);
             waiting.join().unwrap()

@@ -24,6 +24,7 @@ fn check_crowd(server: &Server, url: &str, most: f64) {
     crowd.begin(Mode::Exclusive, Wait::Forever);
     assert!(wait_until(LONG, || server.members(NAME) == COUNT as u64 + 1));
     let took = crowd.begun[0].elapsed();
+    // The cost of a join includes the waiter's first second, with its first liveness check.
     std::thread::sleep(ms(1_000));
     let join = meter.end(begun).each(COUNT);
     println!("all have joined after {took:?}, with {:.1} commands each", join.commands);

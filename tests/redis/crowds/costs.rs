@@ -50,6 +50,7 @@ fn cost_in_short_queue(server: &Server, waiters: usize) -> Cost {
         let holder = held(server);
         let crowd = start(server, count + waiters + count / 2);
         meter.settle(NAME, crowd.locks.len() + 1);
+        // The timers that run soon after a join must not count as the cost of a hand-over.
         std::thread::sleep(ms(200));
         holder.release().unwrap();
         // The first waiters have taken their seats at rest, so their hand-overs would seem cheaper than those in a long queue.
@@ -116,6 +117,7 @@ fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
         Crowd::at(&format!("redis://first:secret@127.0.0.1:{}", server.port()), NAME, 1000);
     crowd.begin(Mode::Exclusive, Wait::Forever);
     meter.settle(NAME, 1001);
+    // The timers that run soon after a join must not count as the cost at rest.
     std::thread::sleep(ms(500));
     let at_rest = meter.at_rest(ms(3_000));
     println!("at rest each sends {:.2} commands a second", at_rest.commands / 1000.0);

@@ -1,12 +1,13 @@
 //! Processes of a long queue that are killed or cut off.
 
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use portalock::{LockOptions, Wait};
 
 use super::{NAME, held, meter};
 use crate::support::cut_off::Topology;
-use crate::support::proxy::BOTH_WAYS;
+use crate::support::proxy::{BOTH_WAYS, Direction};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -84,9 +85,15 @@ fn a_waiter_gets_past_a_long_line_of_a_dead_host() {
         lock
     };
     let _dead: Vec<_> = (1..=60).map(|ahead| waiter(&network.url, ahead)).collect();
-    let living = waiter(&server.url(), 61);
+    let (of_living, (sender, pongs)) = (Topology::of(&server).network(), channel());
+    of_living.on_data(move |direction, text| {
+        if direction == Direction::ToClient && text.contains(r#""state":"#) {
+            _ = sender.send(());
+        }
+    });
+    let living = waiter(&of_living.url, 61);
     // The host dies after it has answered the newcomer's first liveness check.
-    std::thread::sleep(ms(1_000));
+    pongs.recv_timeout(LONG).expect("no member answers the newcomer");
     network.silence(BOTH_WAYS);
     holder.release().unwrap();
     assert!(wait_until(LONG * 2, || living.is_held()));

@@ -1,5 +1,6 @@
 //! Many readers at once.
 
+use portalock::protocol::Names;
 use portalock::{Mode, Wait};
 
 use super::{NAME, meter, share_of_waiting, start};
@@ -35,8 +36,8 @@ fn a_thousand_readers_hold_together_and_a_writer_follows() {
     }
 
     let writer = start(&server, 1);
-    assert!(wait_until(LONG, || server.members(NAME) == 1001));
-    std::thread::sleep(ms(200));
+    let seats = Names::new(NAME).unwrap().seats().to_string();
+    assert!(wait_until(LONG, || server.members(NAME) == 1001 && server.members(&seats) == 1));
     let later = start_readers(&server, 100);
     assert!(wait_until(LONG, || server.members(NAME) == 1101));
     let event = later.client.next_event(Some(ms(200))).unwrap();

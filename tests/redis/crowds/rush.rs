@@ -50,7 +50,7 @@ fn a_thousand_acquires_at_once_join_quickly() {
     check_holder_answers(&server, &holder);
     assert_eq!(client(&server.url()).holders(NAME, LONG).unwrap().len(), 1001);
 
-    std::thread::sleep(ms(300));
+    server.await_waiters(NAME, 1000);
     let later = start(&server, 100);
     meter.settle(NAME, 1101);
     let begun = Instant::now();
@@ -94,9 +94,9 @@ fn processes_that_start_together_join_quickly() {
     // The second wave begins when the first one has joined.
     for (number, wave) in workers.chunks_mut(10).enumerate() {
         wave.iter_mut().for_each(|worker| worker.tell(&format!("crowd {EACH} 100000")));
-        meter.settle(NAME, (number + 1) * 10 * EACH + 1);
-        // The last ones may still be checking the tickets before their own.
-        std::thread::sleep(ms(300));
+        let waiters = (number + 1) * 10 * EACH;
+        meter.settle(NAME, waiters + 1);
+        server.await_waiters(NAME, waiters as u64);
     }
     let each = meter.end(begun.0).each(20 * EACH);
     println!(

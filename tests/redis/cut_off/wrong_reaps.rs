@@ -7,10 +7,10 @@ use portalock::{Mode, Wait};
 
 use crate::support::cut_off::{GRACE, Held, Kind, Topology, granted, pairs, side_by_side};
 use crate::support::features::{Feature, has};
-use crate::support::locks::census;
+use crate::support::locks::{census, waiting_in};
 use crate::support::proxy::{BOTH_WAYS, Direction};
 use crate::support::{Server, wait_until};
-use crate::{LONG, client, lock, lone_lock, ms, sharing_client};
+use crate::{LONG, client, lock, lone_lock, sharing_client};
 
 /// What the network holds back while the silent member comes back and takes another lock.
 #[derive(Clone, Copy, Debug)]
@@ -102,7 +102,7 @@ fn a_shared_connection_that_comes_and_goes_is_not_reaped() {
             await_presence(1);
             counted.fetch_add(1, SeqCst);
         } else if visit.take().is_some() {
-            std::thread::sleep(ms(50));
+            assert!(wait_until(LONG, || waiting_in(&visitor) == 0));
             visiting.mend();
             await_presence(0);
         }

@@ -1,6 +1,6 @@
 //! An eviction succeeds only if no hold from before it is left.
 
-use std::thread::{self, sleep};
+use std::thread::{self};
 use std::time::Instant;
 
 use portalock::{Lock, LockOptions, LossReason, Mode, Status, Wait};
@@ -90,7 +90,7 @@ fn a_holder_with_an_outdated_password_is_evicted_and_exclusion_holds_for_its_gra
         });
         // The other locks of a shared connection would get no grace.
         let shared = scope.spawn(|| failure(operator.evict("gpu-permit-0", ms(3_500))));
-        sleep(ms(50));
+        assert!(wait_until(LONG, || operator.holders("job", LONG).unwrap().len() == 2));
         assert_eq!(operator.evict("job", LONG).unwrap().holders.len(), 1);
         let (lost, _) = losses.recv_timeout(LONG).unwrap();
         assert!(waiter.join().unwrap() >= lost + GRACE);

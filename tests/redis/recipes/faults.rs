@@ -10,6 +10,7 @@ use portalock::{Mode, Status, Wait};
 use super::held;
 use crate::support::cut_off::{Held, Topology, granted};
 use crate::support::features::{Feature, has};
+use crate::support::meter::Meter;
 use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::recipes::{
     GRACE, allow_recipes, await_leader, candidate, check_all, options, semaphore, set,
@@ -125,6 +126,7 @@ fn a_hundred_watchers_ask_the_leader_as_often_as_one() {
     terms.recv_timeout(LONG).unwrap();
     let watches: Vec<_> = (0..100).map(|_| own.watch_leader("leader").unwrap()).collect();
     watches.iter().for_each(|watch| await_leader(watch, "only"));
+    // The rate is that of watches at rest, so leave out their first two rounds.
     sleep(ms(500));
     let (before, begun) = (server.command_counts()["publish"], Instant::now());
     sleep(ms(1_000));
@@ -179,12 +181,14 @@ fn a_set_that_gets_no_further_connection_lets_go_of_its_locks() {
     let mut allow = |connections: usize| {
         redis::cmd("CONFIG").arg(("SET", "maxclients", connections)).exec(&mut admin).unwrap();
     };
-    allow(1 + 2 * server.connections_per_member());
+    let mut meter = Meter::new(server.connection());
+    // The test has two connections. The rival and the set can each have one member.
+    allow(2 + 2 * server.connections_per_member());
     let (sender, outcomes) = channel();
     let done = move |outcome: &portalock::Result<()>| drop(sender.send(outcome.clone()));
     waiter.start_acquire(None, Wait::Forever, Some(Box::new(done))).unwrap();
     for _ in 0..5 {
-        sleep(ms(100));
+        assert!(wait_until(LONG, || meter.queue("a").0 == 2), "the set does not wait");
         rival.release().unwrap();
         rival.acquire(Wait::For(LONG)).unwrap();
     }

@@ -1,6 +1,5 @@
 //! Recipes with the option `reconnect`.
 
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use portalock::{LockOptions, LossReason, Mode, Status, Wait};
@@ -138,7 +137,7 @@ fn a_least_hold_keeps_exclusion_through_a_reset() {
     for (name, mut options, is_reset) in [("a", patient("cron"), false), ("b", options(), true)] {
         let begun = Instant::now();
         held(own.lock(name, options.hold_at_least(ms(500)).unwrap().clone())).release().unwrap();
-        sleep(ms(50));
+        own.flush(LONG).unwrap();
         is_reset.then(|| reset(&server));
         lock(&other, name).acquire(Wait::For(LONG)).unwrap();
         assert!(begun.elapsed() >= ms(500));

@@ -1,10 +1,12 @@
 //! A watch says "nobody" only if that is proved, and reports each term once.
 
 use std::thread::{self, sleep};
+use std::time::Instant;
 
 use portalock::{LeaderWatch, LockOptions, Status, Wait};
 
 use super::{far_from, held, reset};
+use crate::hand_over::monitor;
 use crate::support::proxy::Proxy;
 use crate::support::recipes::options;
 use crate::support::{Server, reconnect, wait_until};
@@ -48,7 +50,10 @@ fn a_paused_leader_stays_for_those_who_know_it_and_is_unclear_to_others() {
     let early = own.watch_leader("boss").unwrap();
     assert_eq!(next_label(&early).as_deref(), Some("paused"));
     proxy.hold();
-    sleep(ms(100));
+    // The watches of a client share their questions. The late one must not meet a question that the leader has still answered.
+    let begun = Instant::now();
+    let mut commands = monitor(&server).take_while(|_| begun.elapsed() < LONG);
+    assert!(commands.any(|line| line.contains("response_channel")), "the watch does not ask");
     let late = own.watch_leader("boss").unwrap();
     assert_eq!(status(late.next(Some(LONG))), Status::Unclear);
     proxy.resume();
@@ -100,6 +105,7 @@ fn a_watch_waits_for_a_password_that_comes_late() {
     server.run::<()>(&["ACL", "SETUSER", "app", "resetpass", ">new"]);
     reset(&server);
     assert!(wait_until(LONG, || !server.run::<Vec<redis::Value>>(&["ACL", "LOG"]).is_empty()));
+    // The watch has to outlast a second of refused logins.
     sleep(ms(1_000));
     own.set_credentials(None, "new").unwrap();
     let leader = lock(&own, "boss");

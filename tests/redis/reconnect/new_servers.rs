@@ -5,7 +5,7 @@ use std::time::Instant;
 use portalock::{LossReason, Mode, Status, Wait};
 
 use super::{has_returned, held, settled, waiter};
-use crate::support::locks::{client, lone_lock, sharing_client, watch};
+use crate::support::locks::{client, lone_lock, sharing_client, waiting_in, watch};
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
 use crate::support::{Server, wait_until};
@@ -124,6 +124,8 @@ fn a_single_attempt_waits_through_an_outage_and_a_second_pause() {
         for lock in &locks {
             scope.spawn(|| lock.try_acquire().unwrap());
         }
+        assert!(wait_until(LONG, || waiting_in(&own) == locks.len()));
+        // A third of the pause passes, and then an outage of the same length.
         std::thread::sleep(TIMEOUT);
         server.kill();
         std::thread::sleep(TIMEOUT);
