@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use portalock::{Mode, Status, Wait};
 
-use crate::support::locks::{census, come_in_order_by};
+use crate::support::locks::{census, come_in_order_by, waiting_in};
 use crate::support::wait_until;
 use crate::{
     LONG, client, come_in_order, fenced_lock, lock, lone_lock, lone_locks, ms, sharing_client,
@@ -54,7 +54,7 @@ fn waiters_on_a_shared_connection_are_served_in_order() {
     let client = sharing_client("memory://shared");
     let locks: Vec<_> = (0..5).map(|_| lock(&client, "queue")).collect();
     // All waiters share one member of the channel, so only the client can count them.
-    come_in_order_by(&locks, || client.stats().unwrap().waiting as usize, || {});
+    come_in_order_by(&locks, || waiting_in(&client), || {});
     assert_eq!(client.stats().unwrap().connections, 1);
 }
 

@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::mpsc::channel;
 use std::thread::{sleep, spawn};
+use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, Status, Wait};
 
+use crate::support::features::{Feature, has};
 use crate::support::process::alone;
 use crate::support::proxy::Proxy;
+use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
-use crate::{LONG, lock, logged, ms, status, wait};
+use crate::{LONG, lock, logged, ms, status};
 
 /// Options with which no timer closes an unused connection.
 fn lasting() -> ClientOptions {
@@ -29,10 +32,49 @@ fn pool_two_connections(client: &Client) -> Lock {
     older
 }
 
+/// Lets `first_use` leave a connection in the pool of a new client, and lets the network forget that connection. An acquire with
+/// this timeout has to try it once, and then succeed on a new one. Returns how long the acquire took. On the client's path, each
+/// request with the word "slow" is late.
+fn acquire_past_forgotten_connection(
+    server: &Server,
+    first_use: impl FnOnce(&Client),
+    timeout: Duration,
+) -> Duration {
+    let (sender, joined_on) = channel();
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() && piece.has("slow") {
+            sleep(ms(400));
+        }
+        if piece.is_request() && piece.has("\nSUBSCRIBE") && piece.has("\nwanted\r") {
+            _ = sender.send(piece.connection);
+        }
+    });
+    let client = Client::new(&proxy.url(), lasting()).unwrap();
+    first_use(&client);
+    proxy.cut_server_ends();
+    let forgotten = 0..proxy.connections();
+    let (wanted, begun) = (lock(&client, "wanted"), Instant::now());
+    wanted.acquire(Wait::For(timeout)).unwrap();
+    let took = begun.elapsed();
+    // With RESP2, a lock needs two sockets, and its subscription may wait for a reply on the other one.
+    if has(Feature::Resp3) {
+        // The proxy may still be delaying an earlier request on the forgotten connection, and so see its join last.
+        let mut joins = [(); 2].map(|()| joined_on.recv_timeout(LONG).expect("too few joins"));
+        joins.sort_unstable();
+        assert_eq!(joins.map(|at| forgotten.contains(&at)), [true, false], "{joins:?}");
+        assert_eq!(joined_on.try_recv().ok(), None, "a third join");
+    }
+    took
+}
+
+/// Delays the next login.
+fn stall(server: &Server) {
+    server.run::<()>(&["CLIENT", "PAUSE", "500"]);
+}
+
 #[test]
 fn a_short_acquire_gets_past_a_forgotten_connection_whose_first_use_met_a_stall() {
     let server = Server::start();
-    let proxy = Proxy::before(server.port());
     let ask: fn(&Client) = |client| drop(client.holders("job", LONG).unwrap());
     let use_lock: fn(&Client) = |client| {
         let lock = lock(client, "first");
@@ -41,57 +83,37 @@ fn a_short_acquire_gets_past_a_forgotten_connection_whose_first_use_met_a_stall(
         client.flush(LONG).unwrap();
     };
     for first_use in [ask, use_lock] {
-        let acquires = || {
-            let client = Client::new(&proxy.url(), lasting()).unwrap();
-            server.run::<()>(&["CLIENT", "PAUSE", "500"]);
-            first_use(&client);
-            proxy.cut_server_ends();
-            lock(&client, "job").acquire(wait(900)).is_ok()
+        let meet_a_stall = |client: &Client| {
+            stall(&server);
+            first_use(client);
         };
-        // A busy machine can use up so short a timeout. But if the stall counts, the acquire fails every time.
-        assert!(wait_until(LONG, acquires));
+        // If the stall counted in full, the client would wait for a second on the forgotten connection.
+        acquire_past_forgotten_connection(&server, meet_a_stall, at_most(ms(900)));
     }
+}
+
+/// Asks about these locks, one after the other. If the slowest step counted, the next acquire would wait for a second on the
+/// forgotten connection.
+fn assert_replaced_soon_after_questions(server: &Server, names: [&str; 2]) {
+    let ask = |client: &Client| {
+        for name in names {
+            client.holders(name, LONG).unwrap();
+        }
+    };
+    let took = acquire_past_forgotten_connection(server, ask, LONG);
+    assert!(took < at_most(ms(1_000)), "{took:?}");
 }
 
 #[test]
 fn a_slow_question_does_not_delay_the_replacement_of_its_forgotten_connection() {
-    let server = Server::start();
-    let proxy = Proxy::editing(server.port(), |piece| {
-        if piece.is_request() && piece.has("slow") {
-            sleep(ms(400));
-        }
-    });
-    let is_replaced_soon = || {
-        let client = Client::new(&proxy.url(), lasting()).unwrap();
-        for name in ["quick", "slow"] {
-            client.holders(name, LONG).unwrap();
-        }
-        proxy.cut_server_ends();
-        let begun = std::time::Instant::now();
-        lock(&client, "job").acquire(Wait::For(LONG)).unwrap();
-        begun.elapsed() < ms(1_000)
-    };
-    // A busy machine can take longer. But after a login as slow as the question, the client always waits for a second.
-    assert!(wait_until(LONG, is_replaced_soon));
+    assert_replaced_soon_after_questions(&Server::start(), ["quick", "slow"]);
 }
 
 #[test]
 fn a_slow_login_does_not_delay_the_replacement_after_a_quick_question() {
     let server = Server::start();
-    let proxy = Proxy::before(server.port());
-    let is_replaced_soon = || {
-        let client = Client::new(&proxy.url(), lasting()).unwrap();
-        server.run::<()>(&["CLIENT", "PAUSE", "500"]);
-        for name in ["slow", "quick"] {
-            client.holders(name, LONG).unwrap();
-        }
-        proxy.cut_server_ends();
-        let begun = std::time::Instant::now();
-        lock(&client, "job").acquire(Wait::For(LONG)).unwrap();
-        begun.elapsed() < ms(1_000)
-    };
-    // A busy machine can take longer. But if the login counts, the client always waits for a second.
-    assert!(wait_until(LONG, is_replaced_soon));
+    stall(&server);
+    assert_replaced_soon_after_questions(&server, ["first", "quick"]);
 }
 
 #[test]

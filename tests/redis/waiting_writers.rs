@@ -63,6 +63,8 @@ fn a_writer_that_has_only_tried_does_not_wait() {
         assert_eq!(status(writer.try_acquire()), Status::Locked);
         // The server may not have read the writer's leave yet, so the answer must not depend on it.
         assert!(!says_unanswered(server, &reader));
+        assert!(wait_until(LONG, || server.members(NAME) == 1), "the try does not leave");
+        assert!(!reader.writer_waits(LONG));
     });
 }
 
@@ -152,11 +154,16 @@ fn the_server_is_asked_only_after_a_writer_has_come() {
     let server = Server::start();
     let reader = reading(&client(&server.url()));
     assert!(!says_unanswered(&server, &reader));
-    let writer = waiting(&client(&server.url()));
+    let writers_client = client(&server.url());
+    let writer = waiting(&writers_client);
     assert!(wait_until(LONG, || says_unanswered(&server, &reader)));
     writer.cancel();
-    assert!(learns(&reader, false));
-    assert!(wait_until(LONG, || !reader.writer_waits(LONG) && !says_unanswered(&server, &reader)));
+    assert!(wait_until(LONG, || server.members(NAME) == 1), "the writer does not leave");
+    // A ping that the reader reads later would make it ask again. Its own check comes back after the writer's last ping.
+    writers_client.flush(LONG).unwrap();
+    reader.verify(LONG).unwrap();
+    assert!(!reader.writer_waits(LONG));
+    assert!(!says_unanswered(&server, &reader));
 }
 
 #[test]
