@@ -36,7 +36,8 @@ fn values(count: usize, mut rest: &[u8]) -> Option<(String, &[u8])> {
     let mut parts = Vec::new();
     for _ in 0..count {
         let (part, behind) = value(rest)?;
-        (rest, _) = (behind, parts.push(part));
+        parts.push(part);
+        rest = behind;
     }
     Some((parts.join(" "), rest))
 }

@@ -76,7 +76,11 @@ fn a_free_permit_takes_three_joins_and_two_counts() {
     options.session_timeout(LONG * 8).unwrap().unavailable_timeout(LONG).unwrap();
     let permit = client(&server.url()).semaphore(NAME, 4, options).unwrap();
     acquire_and_release(&permit);
-    let caused = caused(&server, || (0..10).for_each(|_| acquire_and_release(&permit)));
+    let caused = caused(&server, || {
+        for _ in 0..10 {
+            acquire_and_release(&permit);
+        }
+    });
     assert_eq!((caused["subscribe"], caused["pubsub|numsub"]), (30, 50), "{caused:?}");
 }
 
@@ -169,7 +173,9 @@ fn caused_at_rest(waiters: usize) -> (BTreeMap<String, u64>, u64) {
         std::thread::sleep(ms(4_000));
         let caused = caused_in(&server, 5);
         // Close the holder last. Otherwise the next waiter would get the lock before it is closed.
-        locks.iter().rev().for_each(Lock::close);
+        for lock in locks.iter().rev() {
+            lock.close();
+        }
         caused
     })
 }

@@ -120,7 +120,9 @@ fn a_queue_survives_two_hundred_kills() {
         assert_eq!(next, expected, "out of turn after {victims:?} of {queue:?} were killed");
         let limit = if victims.len() == 1 { LIMIT } else { LIMIT_OF_TWO };
         assert!(took < at_most(limit), "{took:?} after {victims:?} were killed");
-        (longest, sum, handed_over) = (longest.max(took), sum + took, handed_over + 1);
+        longest = longest.max(took);
+        sum += took;
+        handed_over += 1;
     }
     let mean = sum / handed_over;
     println!(
@@ -142,9 +144,13 @@ fn the_first_waiter_that_survives_follows_a_killed_holder() {
         let since = Instant::now();
         for queue in &mut queues {
             queue.holder.kill();
-            queue.waiters[..killed].iter_mut().for_each(Worker::kill);
+            for waiter in &mut queue.waiters[..killed] {
+                waiter.kill();
+            }
         }
-        queues.iter().for_each(|queue| _ = queue.waiters[killed].await_line("got x", LONG));
+        for queue in &queues {
+            queue.waiters[killed].await_line("got x", LONG);
+        }
         let took = since.elapsed();
         assert!(took < at_most(limit), "{took:?} after {killed} waiters were killed");
         // No other waiter may follow.

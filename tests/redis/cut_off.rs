@@ -191,7 +191,9 @@ fn one_check_serves_all_locks_of_a_shared_connection() {
     let server = Server::start();
     let client = sharing_client(&server.url());
     let locks: Vec<_> = (0..100).map(|number| lock(&client, &format!("jobs{number}"))).collect();
-    locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    for lock in &locks {
+        lock.acquire(Wait::For(LONG)).unwrap();
+    }
     let begun = Instant::now();
     server.run::<()>(&["CONFIG", "RESETSTAT"]);
     sleep(SESSION_TIMEOUT + GRACE);

@@ -32,7 +32,9 @@ impl Scene {
         let [of_holder, of_waiters] = [(); 2].map(|()| Topology::of(&server).network());
         let holder = connect(&of_holder.url);
         let held: Vec<_> = names().map(|name| lock(&holder, &name)).collect();
-        held.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+        for lock in &held {
+            lock.acquire(Wait::For(LONG)).unwrap();
+        }
         let lists = Arc::new(AtomicUsize::new(0));
         let counted = lists.clone();
         of_waiters.on_data(move |_, text| {

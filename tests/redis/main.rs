@@ -123,7 +123,11 @@ fn checked_lock(url: &str, name: &str, interval: u64) -> Lock {
 
 /// Runs the cases in parallel. Each has its own server, and sleeps most of the time.
 fn together(cases: &[fn()]) {
-    std::thread::scope(|scope| cases.iter().for_each(|case| drop(scope.spawn(case))));
+    std::thread::scope(|scope| {
+        for case in cases {
+            scope.spawn(case);
+        }
+    });
 }
 
 fn failure<T>(result: Result<T>) -> Error {

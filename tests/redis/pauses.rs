@@ -71,11 +71,15 @@ fn harmless_pauses_cost_no_lock_and_no_place() {
             Victim::Network => vec![],
         };
         for &(pause, after) in pauses {
-            stopped.iter().for_each(|pid| stop(*pid));
+            for pid in &stopped {
+                stop(*pid);
+            }
             proxy.hold();
             std::thread::sleep(ms(pause));
             proxy.resume();
-            stopped.iter().for_each(|pid| signal(*pid, libc::SIGCONT));
+            for pid in &stopped {
+                signal(*pid, libc::SIGCONT);
+            }
             std::thread::sleep(ms(after));
         }
         // No member may report a grant or a loss.

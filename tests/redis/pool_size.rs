@@ -20,8 +20,12 @@ fn a_pool_that_is_too_small_is_logged_once() {
         let hints_after = |rounds, count| {
             let locks: Vec<_> = (0..count).map(|at| lock(&client, &format!("job{at}"))).collect();
             for _ in 0..rounds {
-                locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
-                locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+                for lock in &locks {
+                    lock.acquire(Wait::For(LONG)).unwrap();
+                }
+                for lock in &locks {
+                    lock.release_wait(LONG).unwrap();
+                }
             }
             logged::levels_of(&format!("pool_size={SIZE}"))
         };
@@ -43,9 +47,13 @@ fn locks_and_observers_share_the_pool_size() {
     options.pool_size(2).unwrap().idle_timeout(ms(0)).unwrap();
     let client = Client::new(&server.tcp_url(), options).unwrap();
     let locks = ["a", "b"].map(|name| lock(&client, name));
-    locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    for lock in &locks {
+        lock.acquire(Wait::For(LONG)).unwrap();
+    }
     assert_eq!(client.holders("a", LONG).unwrap().len(), 1);
-    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    for lock in &locks {
+        lock.release_wait(LONG).unwrap();
+    }
     for _ in 0..2 {
         assert!(
             wait_until(LONG, || tcp_connections(&server) == 2 * server.connections_per_member())
@@ -63,7 +71,9 @@ fn the_connection_of_an_observer_closes_after_the_idle_timeout() {
     options.idle_timeout(ms(100)).unwrap();
     let client = Client::new(&server.tcp_url(), options).unwrap();
     for questions in [1, 20] {
-        (0..questions).for_each(|_| assert!(client.holders("a", LONG).unwrap().is_empty()));
+        for _ in 0..questions {
+            assert!(client.holders("a", LONG).unwrap().is_empty());
+        }
         assert!(wait_until(LONG, || tcp_connections(&server) == 0));
     }
 }

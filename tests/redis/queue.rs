@@ -24,7 +24,9 @@ impl Queue {
     pub fn with(waiters: usize, options: &[&str]) -> Self {
         let server = Server::start();
         let mut queue = Self::held_at(server.url(), server, options);
-        (0..waiters).for_each(|_| queue.add_waiter(options));
+        for _ in 0..waiters {
+            queue.add_waiter(options);
+        }
         queue.server.await_answers("jobs");
         queue
     }

@@ -228,7 +228,9 @@ fn a_stream_of_cancelled_acquires_on_a_shared_connection_gets_past_a_stopped_hol
                 }
                 std::thread::sleep(ms(20));
             }
-            waiting.drain(..).for_each(|lock| lock.cancel());
+            for lock in waiting.drain(..) {
+                lock.cancel();
+            }
         });
         assert!(passed.get().is_some());
     });

@@ -118,7 +118,9 @@ fn waiters_of_a_semaphore_are_served_in_order() {
     let url = server.url_without_fallback();
     let permit = || semaphore(&client(&url), "gpu", 2);
     let (holders, (served, order)) = ([permit(), permit()], channel());
-    holders.iter().for_each(|holder| holder.acquire(Wait::For(LONG)).unwrap());
+    for holder in &holders {
+        holder.acquire(Wait::For(LONG)).unwrap();
+    }
     thread::scope(|scope| {
         for number in 0..10 {
             let own = client(&url);
@@ -417,6 +419,8 @@ fn the_list_stays_within_the_prefix() {
     let prefixed = portalock::ClientOptions::new().prefix("st*ge:").unwrap().clone();
     let inside = Client::new(&server.url(), prefixed).unwrap();
     let locks = [lock(&inside, "a b"), lone_lock(&server.url(), "stage:c")];
-    locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    for lock in &locks {
+        lock.acquire(Wait::For(LONG)).unwrap();
+    }
     assert!(inside.list("*", LONG).unwrap().iter().map(|lock| &lock.name).eq(["a b"]));
 }

@@ -26,7 +26,9 @@ fn held(client: &Client, name: &str, mode: Mode) -> Lock {
 fn waiter(client: &Client, options: LockOptions, mode: Mode) -> (Lock, Receiver<Instant>) {
     let (lock, (sender, granted)) = (client.lock("job", options).unwrap(), channel());
     let done = move |outcome: &portalock::Result<()>| {
-        outcome.iter().for_each(|()| sender.send(Instant::now()).unwrap_or(()));
+        if outcome.is_ok() {
+            _ = sender.send(Instant::now());
+        }
     };
     lock.start_acquire(Some(mode), Wait::Forever, Some(Box::new(done))).unwrap();
     (lock, granted)
@@ -102,7 +104,9 @@ fn exclusion_holds_for_readers_and_many_locks_that_return_on_one_connection() {
         reader.release().unwrap();
     }
     granted.recv_timeout(soon()).unwrap();
-    others.iter().for_each(|other| other.release_wait(LONG).unwrap());
+    for other in &others {
+        other.release_wait(LONG).unwrap();
+    }
     assert_eq!(keys(&server), ["job-lock-hold"]);
 }
 

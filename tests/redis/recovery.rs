@@ -53,14 +53,20 @@ fn idle_clients_do_not_notice_a_restart() {
         let client = client(&url);
         let mut locks = [lock(&client, "jobs"), lock(&client, "other")];
         // Each restart ends both connections of the pool.
-        locks.iter().for_each(|lock| lock.acquire(Wait::Default).unwrap());
+        for lock in &locks {
+            lock.acquire(Wait::Default).unwrap();
+        }
         for _ in 0..3 {
-            locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+            for lock in &locks {
+                lock.release_wait(LONG).unwrap();
+            }
             server.restart();
             // A dead connection does not count as the one attempt, neither for a used lock nor for a new one.
             locks[0] = lock(&client, "jobs");
             let begun = Instant::now();
-            locks.iter().for_each(|lock| lock.try_acquire().unwrap());
+            for lock in &locks {
+                lock.try_acquire().unwrap();
+            }
             assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
             assert!(locks.iter().all(Lock::is_held));
         }

@@ -48,7 +48,9 @@ fn check_first_call_after_a_stop(what: &str, options: &[&str]) {
         holder.expect(&format!("woken {what}"), "working");
         holder.stop();
         let dir = server.dir().display();
-        waiters.iter_mut().for_each(|waiter| waiter.tell(&format!("sections 1 {dir}")));
+        for waiter in &mut waiters {
+            waiter.tell(&format!("sections 1 {dir}"));
+        }
         for waiter in &waiters {
             waiter.await_line("done", LONG);
         }

@@ -101,8 +101,12 @@ fn pooled_connections_that_the_server_ends_are_replaced() {
     }
     // The same with several dead connections in the pool.
     let locks: Vec<Lock> = (0..8).map(|n| lock(&client, &format!("job-{n}"))).collect();
-    locks.iter().for_each(|lock| lock.try_acquire().unwrap());
-    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    for lock in &locks {
+        lock.try_acquire().unwrap();
+    }
+    for lock in &locks {
+        lock.release_wait(LONG).unwrap();
+    }
     server.run::<u64>(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
     jobs.try_acquire().unwrap();
     assert!(jobs.is_held());

@@ -111,7 +111,9 @@ fn a_single_attempt_outlasts_others_that_its_reservation_refuses() {
     std::thread::scope(|scope| {
         let begun = scope.spawn(|| first.try_acquire());
         removals.recv_timeout(LONG).unwrap();
-        (0..10).for_each(|_| assert_eq!(status(second.try_acquire()), Status::Locked));
+        for _ in 0..10 {
+            assert_eq!(status(second.try_acquire()), Status::Locked);
+        }
         assert!(wait_until(LONG, || server.members("job") == 0));
         drop(shut);
         begun.join().unwrap().unwrap();

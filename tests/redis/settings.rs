@@ -85,7 +85,9 @@ fn a_long_command_costs_only_locks_that_check_meanwhile() {
     let server = Server::with_debug();
     let (url, checks) = (server.url(), [("often", 300), ("seldom", 60_000)]);
     let [often, seldom] = checks.map(|(name, interval)| checked_lock(&url, name, interval));
-    [&often, &seldom].into_iter().for_each(|lock| lock.acquire(wait(5_000)).unwrap());
+    for lock in [&often, &seldom] {
+        lock.acquire(wait(5_000)).unwrap();
+    }
     server.run::<()>(&["DEBUG", "SLEEP", "2"]);
     assert!(wait_until(LONG, || !often.is_held()));
     assert_eq!(status(often.release()), Status::Lost);

@@ -19,8 +19,12 @@ fn used_locks(proxy: &Proxy, is_shared: bool) -> Vec<Lock> {
         .unwrap();
     let client = Client::new(&proxy.url(), options).unwrap();
     let locks: Vec<_> = (0..8).map(|at| lock(&client, &format!("job{at}"))).collect();
-    locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
-    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    for lock in &locks {
+        lock.acquire(Wait::For(LONG)).unwrap();
+    }
+    for lock in &locks {
+        lock.release_wait(LONG).unwrap();
+    }
     client.flush(LONG).unwrap();
     locks
 }
@@ -109,7 +113,9 @@ fn a_server_that_pauses_writes_keeps_its_connections() {
         let locks = used_locks(&proxy, is_shared);
         let before = proxy.connections();
         server.run::<()>(&["CLIENT", "PAUSE", "1000", "WRITE"]);
-        locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+        for lock in &locks {
+            lock.acquire(Wait::For(LONG)).unwrap();
+        }
         assert!(proxy.connections() - before <= each);
     }
 }

@@ -39,9 +39,13 @@ fn standbys_share_their_counts_ask_for_no_role_and_still_see_a_crash() {
         (0..40).map(|number| client.lock(&format!("shard-{number}"), quiet()).unwrap()).collect()
     };
     let (held, waiting) = (locks(&holders), locks(&waiters));
-    held.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    for lock in &held {
+        lock.acquire(Wait::For(LONG)).unwrap();
+    }
     let of_holders = server.shared_connections().remove(0);
-    waiting.iter().for_each(|lock| lock.start_acquire(None, Wait::Forever, None).unwrap());
+    for lock in &waiting {
+        lock.start_acquire(None, Wait::Forever, None).unwrap();
+    }
     assert!(wait_until(LONG, || server.members("shard-39") == 2));
     sleep(2 * SHORT_WAIT);
 

@@ -170,7 +170,9 @@ fn each_acquire_calls_back_even_if_the_next_has_begun() {
             std::thread::yield_now();
         }
     }
-    (0..ROUNDS).for_each(|_| assert_eq!(outcomes.recv_timeout(LONG), Ok(true)));
+    for _ in 0..ROUNDS {
+        assert_eq!(outcomes.recv_timeout(LONG), Ok(true));
+    }
 }
 
 #[test]

@@ -140,7 +140,11 @@ fn three_hundred_locks_share_one_tls_connection() {
     let locks: Vec<_> = (0..300).map(|n| lock(&client, &format!("job-{n}"))).collect();
     std::thread::scope(|scope| {
         for some in locks.chunks(30) {
-            scope.spawn(|| some.iter().for_each(|lock| lock.acquire(wait(15_000)).unwrap()));
+            scope.spawn(move || {
+                for lock in some {
+                    lock.acquire(wait(15_000)).unwrap();
+                }
+            });
         }
     });
     let other = secure.trusting(&authority);
@@ -148,7 +152,9 @@ fn three_hundred_locks_share_one_tls_connection() {
         let [holder] = other.holders(&format!("job-{n}"), soon()).unwrap().try_into().unwrap();
         assert_eq!(Some(holder.id), lock.holder_id());
     }
-    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    for lock in &locks {
+        lock.release_wait(LONG).unwrap();
+    }
 }
 
 #[test]

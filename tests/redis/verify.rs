@@ -70,7 +70,9 @@ fn late_answers_do_not_disturb_later_verifications() {
     server.cont();
     std::thread::scope(|scope| {
         let all: Vec<_> = (0..8).map(|_| scope.spawn(|| lock.verify(LONG))).collect();
-        all.into_iter().for_each(|one| one.join().unwrap().unwrap());
+        for one in all {
+            one.join().unwrap().unwrap();
+        }
     });
 }
 

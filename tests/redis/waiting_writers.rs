@@ -75,7 +75,9 @@ fn a_writer_that_tries_on_the_readers_connection_does_not_wait() {
     let (reader, writer) = (reading(&own), lock(&own, NAME));
     std::thread::scope(|scope| {
         let tries = scope.spawn(|| {
-            (0..500).for_each(|_| assert_eq!(status(writer.try_acquire()), Status::Locked))
+            for _ in 0..500 {
+                assert_eq!(status(writer.try_acquire()), Status::Locked);
+            }
         });
         while !tries.is_finished() {
             assert!(!reader.writer_waits(LONG));

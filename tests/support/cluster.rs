@@ -75,7 +75,9 @@ impl Cluster {
         let met = || cluster.nodes.iter().all(knows);
         // On a busy machine a handshake may take longer than the other nodes wait for it.
         let meet = |_| {
-            (1..cluster.nodes.len()).for_each(|at| cluster.introduce(at));
+            for at in 1..cluster.nodes.len() {
+                cluster.introduce(at);
+            }
             wait_until(LONG / 4, met)
         };
         assert!((0..8).any(meet), "the nodes of the cluster do not find each other");

@@ -84,7 +84,13 @@ impl Crowd {
 
     /// Waits until `ended` acquires have ended. Returns how many of them have got the lock.
     pub fn granted(&self, ended: usize) -> usize {
-        (0..ended).filter(|_| self.next().1.is_ok()).count()
+        let mut granted = 0;
+        for _ in 0..ended {
+            if self.next().1.is_ok() {
+                granted += 1;
+            }
+        }
+        granted
     }
 
     /// Serves `count` acquires. Each one releases the lock at once. Returns their numbers in the

@@ -124,8 +124,14 @@ impl Held {
 /// Asks `is_held` until the channel is closed. Returns when it was last true.
 fn last_held(lock: &Lock, ended: &Receiver<()>) -> Option<Instant> {
     let goes_on = Err(std::sync::mpsc::RecvTimeoutError::Timeout);
-    let tick = || (ended.recv_timeout(Duration::from_millis(20)) == goes_on).then(Instant::now);
-    std::iter::from_fn(tick).filter(|_| lock.is_held()).last()
+    let mut last = None;
+    while ended.recv_timeout(Duration::from_millis(20)) == goes_on {
+        let asked = Instant::now();
+        if lock.is_held() {
+            last = Some(asked);
+        }
+    }
+    last
 }
 
 /// The servers behind a URL.
@@ -153,7 +159,9 @@ impl<'a> Topology<'a> {
         }
         let rule = rules.lines().find(|line| line.starts_with("ACL SETUSER portalock on >secret "));
         let words: Vec<_> = rule.expect("no such user").split(' ').collect();
-        self.masters.iter().for_each(|master| master.run_acl(&words));
+        for master in self.masters {
+            master.run_acl(&words);
+        }
         Self { url: self.url.replace("://", "://portalock:secret@"), ..self }
     }
 
@@ -203,7 +211,9 @@ impl<'a> Topology<'a> {
             let next = lock(&kind.client(&self.url), name);
             thread::scope(|scope| {
                 let waiting = waits_already.then(|| scope.spawn(|| granted(&next)));
-                waiting.iter().for_each(|_| self.await_waiter(name));
+                if waits_already {
+                    self.await_waiter(name);
+                }
                 sleep_below(1_500);
                 assert!(holder.lock.is_held());
                 network.silence(silence);
@@ -221,7 +231,9 @@ impl<'a> Topology<'a> {
         };
         // Under a sanitizer all cases together need more than a core, and a starved holder cannot stop in time.
         let at_once = if super::crowd::slowdown() > 1 { 8 } else { cases.len() };
-        cases.chunks(at_once).for_each(|cases| side_by_side(cases, check));
+        for cases in cases.chunks(at_once) {
+            side_by_side(cases, check);
+        }
     }
 
     /// Pauses of the holders, of their network and of the masters lose no hold, no release and no
@@ -234,7 +246,9 @@ impl<'a> Topology<'a> {
             kinds.iter().enumerate().map(worker).collect()
         };
         let hold = |workers: &mut [Worker]| {
-            kinds.iter().zip(workers).for_each(|(kind, worker)| kind.hold(worker));
+            for (kind, worker) in kinds.iter().zip(workers) {
+                kind.hold(worker);
+            }
         };
         let (mut keeping, mut releasing) = (workers("kept"), workers("released"));
         hold(&mut keeping);
@@ -252,20 +266,28 @@ impl<'a> Topology<'a> {
             println!("a pause of the {what}");
             hold(&mut releasing);
             let end = Instant::now() + PAUSE;
-            processes.iter().for_each(|pid| super::signal(*pid, libc::SIGSTOP));
+            for pid in &processes {
+                super::signal(*pid, libc::SIGSTOP);
+            }
             network.silence(silence);
             // By then a release has to ask the server.
             sleep(PAUSE / 4);
-            releasing.iter_mut().for_each(|worker| worker.tell("release"));
+            for worker in &mut releasing {
+                worker.tell("release");
+            }
             sleep(end.saturating_duration_since(Instant::now()));
-            processes.iter().for_each(|pid| super::signal(*pid, libc::SIGCONT));
+            for pid in &processes {
+                super::signal(*pid, libc::SIGCONT);
+            }
             network.mend();
             for worker in &releasing {
                 worker.await_line("released", LONG);
             }
             // A loss would show by the next health check.
             sleep(SESSION_TIMEOUT / 4);
-            keeping.iter_mut().for_each(|worker| worker.expect("held", "true"));
+            for worker in &mut keeping {
+                worker.expect("held", "true");
+            }
         }
         for (holder, waiter) in keeping.iter_mut().zip(&waiters) {
             assert!(waiter.is_silent(Duration::ZERO));

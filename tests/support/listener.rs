@@ -25,10 +25,14 @@ pub fn end_with_thread(socket: impl AsFd) {
 }
 
 /// Calls `take` with each new connection, and returns the port. Like a server, the port ends with the calling thread.
-pub fn accept(address: &str, take: impl FnMut(TcpStream) + Send + 'static) -> u16 {
+pub fn accept(address: &str, mut take: impl FnMut(TcpStream) + Send + 'static) -> u16 {
     let listener = TcpListener::bind((address, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     end_with_thread(&listener);
-    std::thread::spawn(move || listener.incoming().map_while(Result::ok).for_each(take));
+    std::thread::spawn(move || {
+        for stream in listener.incoming().map_while(Result::ok) {
+            take(stream);
+        }
+    });
     port
 }

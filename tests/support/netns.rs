@@ -96,22 +96,24 @@ impl Cable {
     /// Cuts the cable: packets are lost in both directions. Processes at the same end still reach
     /// each other.
     pub fn cut(&self) {
-        let done = match self.by_filter {
-            true => self.filter(
+        let done = if self.by_filter {
+            self.filter(
                 "add chain inet cut in { type filter hook input priority 0; }; \
                  add rule inet cut in iifname != lo drop; \
                  add chain inet cut post { type filter hook postrouting priority 0; }; \
                  add rule inet cut post oifname != lo drop",
-            ),
-            false => run(&words(&["ip", "-n", &self.near], "link set eth0 down")),
+            )
+        } else {
+            run(&words(&["ip", "-n", &self.near], "link set eth0 down"))
         };
         done.expect("the cable cannot be cut");
     }
 
     pub fn mend(&self) {
-        let done = match self.by_filter {
-            true => self.filter("flush table inet cut; delete table inet cut; add table inet cut"),
-            false => run(&words(&["ip", "-n", &self.near], "link set eth0 up")),
+        let done = if self.by_filter {
+            self.filter("flush table inet cut; delete table inet cut; add table inet cut")
+        } else {
+            run(&words(&["ip", "-n", &self.near], "link set eth0 up"))
         };
         done.expect("the cable cannot be mended");
     }
@@ -139,13 +141,11 @@ fn words<'a>(first: &[&'a str], rest: &'a str) -> Vec<&'a str> {
 fn run(words: &[&str]) -> Result<(), String> {
     let output = Command::new(words[0]).args(&words[1..]).stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("{words:?}: {error}"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            Err(format!("{}: {}", words.join(" "), said.trim()))
-        }
+    if output.status.success() {
+        return Ok(());
     }
+    let said = String::from_utf8_lossy(&output.stderr);
+    Err(format!("{}: {}", words.join(" "), said.trim()))
 }
 
 /// Returns the folder whose files `ip netns exec` shows in `/etc`.

@@ -38,7 +38,9 @@ impl Network {
 
     /// Holds back data and the end of connections, as TCP does while packets are lost.
     pub fn silence(&self, silence: Silence) {
-        self.proxies.iter().for_each(|proxy| proxy.hold_back(silence));
+        for proxy in self.proxies.iter() {
+            proxy.hold_back(silence);
+        }
     }
 
     pub fn mend(&self) {
@@ -56,7 +58,9 @@ impl Network {
         self.on_data(move |direction, text| {
             if is_first(direction, text) {
                 *state.hook.lock().unwrap() = None;
-                proxies.iter().for_each(Proxy::hold);
+                for proxy in proxies.iter() {
+                    proxy.hold();
+                }
             }
         });
     }

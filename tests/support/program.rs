@@ -121,10 +121,8 @@ fn build(command: &mut Command) {
 impl Program {
     /// Compiles one source file with the system's compiler for its language.
     pub fn compile(source: &str, libraries: &[&str]) -> Self {
-        let (compiler, standard) = match source.ends_with(".cpp") {
-            true => ("c++", "c++17"),
-            false => ("cc", "c11"),
-        };
+        let (compiler, standard) =
+            if source.ends_with(".cpp") { ("c++", "c++17") } else { ("cc", "c11") };
         Self::compile_by(&Recipe { compiler, standard, flags: &[], libraries }, &[source])
     }
 

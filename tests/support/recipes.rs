@@ -243,7 +243,9 @@ fn check_election(url: &str) {
 fn check_list(url: &str) {
     let (own, names) = (sharing_client(url), (10..22).map(|number| format!("jobs:{number}")));
     let held: Vec<_> = names.clone().map(|name| own.lock(&name, options("one")).unwrap()).collect();
-    held.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    for lock in &held {
+        lock.acquire(Wait::For(LONG)).unwrap();
+    }
     let waiters: Vec<_> = (0..8).map(|_| lock(&client(url), "jobs:11")).collect();
     for waiter in &waiters {
         waiter.start_acquire(None, Wait::Forever, Some(Box::new(|_| {}))).unwrap();
@@ -265,9 +267,9 @@ fn check_eviction(url: &str) {
     let [one, two, other] =
         ["jobs{1}", "jobs{1}", "jobs{1}b"].map(|name| own.lock(name, options("hangs")).unwrap());
     let losses = [&one, &two].map(watch);
-    [&one, &two, &other]
-        .iter()
-        .for_each(|lock| lock.acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap());
+    for lock in [&one, &two, &other] {
+        lock.acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap();
+    }
     let asked = Instant::now();
     let evicted = operator.evict("jobs{1}", LONG).unwrap();
     assert_eq!(evicted.holders[0].label.as_deref(), Some("hangs"));

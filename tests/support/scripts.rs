@@ -43,7 +43,9 @@ pub fn crowds_outlast_refused_hashes(url: &str, master: &Server, name: &str) {
                 );
             };
             std::thread::scope(|scope| {
-                locks.iter().for_each(|lock| drop(scope.spawn(|| work(lock))))
+                for lock in &locks {
+                    scope.spawn(|| work(lock));
+                }
             });
         };
         let hashes = |field| statistic(master, "evalsha", field);

@@ -172,7 +172,9 @@ impl Worker {
     /// Tells whether the worker sends nothing for this time.
     pub fn is_silent(&self, span: Duration) -> bool {
         let line = self.line(span);
-        line.iter().for_each(|line| eprintln!("the worker sent {line:?}"));
+        if let Some(line) = &line {
+            eprintln!("the worker sent {line:?}");
+        }
         line.is_none()
     }
 
@@ -390,7 +392,8 @@ fn woken(lock: &Lock, what: &str) -> String {
     let (mut last, mut now) = (Instant::now(), Instant::now());
     println!("{MARK}working");
     while now - last < Duration::from_millis(500) {
-        (last, now) = (now, Instant::now());
+        last = now;
+        now = Instant::now();
     }
     let outcome = match what {
         "held" => return lock.is_held().to_string(),

@@ -52,9 +52,9 @@ fn holder_and_waiter_log_in_again_and_never_hold_together() {
             assert!(wait_until(LONG, || server.members("jobs") == 2));
             clients[0].set_credentials(None, "wrong").unwrap();
             assert_eq!(status(clients[0].ping(LONG)), Status::Auth);
-            clients
-                .iter()
-                .for_each(|client| client.set_credentials(Some("bob"), "second").unwrap());
+            for client in &clients {
+                client.set_credentials(Some("bob"), "second").unwrap();
+            }
             // With RESP2 a subscriber cannot log in again.
             if has(Feature::Resp3) {
                 await_connections(&server, "ann", 0);
@@ -231,5 +231,7 @@ fn a_changed_password_file_reaches_all_nodes_of_a_cluster() {
         rotate(password);
         lock.acquire(Wait::For(LONG)).unwrap();
     }
-    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    for lock in &locks {
+        lock.release_wait(LONG).unwrap();
+    }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Instant;
 
-use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, LockOptions, Mode, Status, Wait};
 
 use super::{NAME, held, meter, share_of_waiting, start};
 use crate::support::crowd::Crowd;
@@ -144,7 +144,11 @@ fn many_waiters_with_short_timeouts_do_not_block_the_lock() {
             }
         }
     };
-    std::thread::scope(|scope| (0..COUNT).for_each(|_| drop(scope.spawn(work))));
+    std::thread::scope(|scope| {
+        for _ in 0..COUNT {
+            scope.spawn(work);
+        }
+    });
     println!("{} grants in {:?}", served.load(SeqCst), begun.elapsed());
     // A waiter that leaves calls the next one with a script, and does not wait for the reply. Only
     // the server's statistics show errors there.
@@ -168,7 +172,9 @@ fn waiters_that_give_up_do_not_delay_later_waiters() {
     meter.settle(NAME, 161);
     let last = start(&server, 10);
     meter.settle(NAME, 171);
-    middle.locks.iter().for_each(Lock::cancel);
+    for lock in &middle.locks {
+        lock.cancel();
+    }
     assert_eq!(middle.granted(150), 0);
     assert!(wait_until(LONG, || server.members(NAME) == 21));
     let begun = Instant::now();

@@ -60,14 +60,18 @@ fn the_first_waiter_of_a_long_line_follows_a_killed_holder() {
 fn killed_neighbours_in_the_line_are_passed_over() {
     let server = Server::start();
     let mut workers = queue(&server, 16);
-    workers[4..10].iter_mut().for_each(Worker::kill);
+    for worker in &mut workers[4..10] {
+        worker.kill();
+    }
     for (number, expected) in [(0, 1), (1, 2), (2, 3), (3, 10)] {
         workers[number].expect("r", "released");
         assert_eq!(next(&workers).0, expected);
     }
     let mut alive = vec![10, 11, 12, 13, 14, 15];
     for count in [2, 3] {
-        alive.drain(..count).for_each(|number| workers[number].kill());
+        for number in alive.drain(..count) {
+            workers[number].kill();
+        }
         let holder = next(&workers).0;
         alive.retain(|number| *number != holder);
         alive.insert(0, holder);

@@ -47,7 +47,9 @@ fn stopped_waiters_in_the_line_are_passed_over_and_served_later() {
     let mut stopped: Vec<_> = (5..=7).map(come).collect();
     let last = super::start(&server, 12);
     server.await_waiters(NAME, 19);
-    stopped.iter_mut().for_each(|worker| worker.stop());
+    for worker in &mut stopped {
+        worker.stop();
+    }
     holder.release().unwrap();
     first.drain(4);
     last.drain(12);

@@ -42,8 +42,12 @@ fn a_thousand_readers_hold_together_and_a_writer_follows() {
     assert!(wait_until(LONG, || server.members(NAME) == 1101));
     let event = later.client.next_event(Some(ms(200))).unwrap();
     assert!(event.is_none(), "a reader overtakes: {event:?}");
-    readers.locks.iter().for_each(|lock| assert!(lock.is_held()));
-    readers.locks.iter().for_each(|lock| lock.release().unwrap());
+    for lock in &readers.locks {
+        assert!(lock.is_held());
+    }
+    for lock in &readers.locks {
+        lock.release().unwrap();
+    }
     assert_eq!(writer.granted(1), 1);
     let event = later.client.next_event(Some(ms(200))).unwrap();
     assert!(event.is_none(), "a reader beside a writer: {event:?}");

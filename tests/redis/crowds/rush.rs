@@ -89,11 +89,15 @@ fn processes_that_start_together_join_quickly() {
     let holder = held(&server);
     let path = server.dir().join("turns");
     let mut workers: Vec<_> = (0..20).map(|_| Worker::spawn(&server.url(), NAME)).collect();
-    workers.iter_mut().for_each(|worker| worker.expect("hello", "hello"));
+    for worker in &mut workers {
+        worker.expect("hello", "hello");
+    }
     let begun = (meter.begin(), Instant::now());
     // The second wave begins when the first one has joined.
     for (number, wave) in workers.chunks_mut(10).enumerate() {
-        wave.iter_mut().for_each(|worker| worker.tell(&format!("crowd {EACH} 100000")));
+        for worker in wave {
+            worker.tell(&format!("crowd {EACH} 100000"));
+        }
         let waiters = (number + 1) * 10 * EACH;
         meter.settle(NAME, waiters + 1);
         server.await_waiters(NAME, waiters as u64);

@@ -21,14 +21,20 @@ fn callbacks_that_resign_each_other_return() {
         let tell = move |term: &Term| {
             if let Term::Lost(_) = term {
                 together.wait();
-                all.wait().iter().for_each(Election::resign);
+                for election in all.wait() {
+                    election.resign();
+                }
             }
             returned.send(()).unwrap();
         };
         own.campaign(name, LockOptions::new(), Wait::Forever, tell).unwrap()
     };
     all.set(["a", "b", "c"].map(campaign).into()).unwrap();
-    let await_all = || (0..3).for_each(|_| returns.recv_timeout(LONG).unwrap());
+    let await_all = || {
+        for _ in 0..3 {
+            returns.recv_timeout(LONG).unwrap();
+        }
+    };
     await_all();
     reset(&server);
     await_all();
@@ -95,7 +101,9 @@ fn a_lock_and_an_election_whose_callbacks_end_each_other_return() {
             let _ = returned.send(());
         })));
         reset(&server);
-        (0..2).for_each(|_| returns.recv_timeout(LONG).unwrap());
+        for _ in 0..2 {
+            returns.recv_timeout(LONG).unwrap();
+        }
     });
 }
 

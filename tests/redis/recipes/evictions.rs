@@ -109,7 +109,9 @@ fn the_name_for_all_holders_of_a_semaphore_ends_the_periods_of_its_slots() {
     ended.verify(LONG).unwrap();
     assert!(server.kill_client(&server.shared_connections()[0]));
     let [released, working] = ["released", "working"].map(daily);
-    [&released, &working].iter().for_each(|one| one.verify(LONG).unwrap());
+    for one in [&released, &working] {
+        one.verify(LONG).unwrap();
+    }
     released.release().unwrap();
 
     let evicted = client(&server.url()).evict("gpu-permits-3", LONG).unwrap();

@@ -72,7 +72,11 @@ fn a_busy_semaphore_gets_back_the_permit_of_a_silent_holder() {
             permit.release().unwrap();
         }
     };
-    std::thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(work))));
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(work);
+        }
+    });
 }
 
 #[test]
@@ -125,7 +129,9 @@ fn a_hundred_watchers_ask_the_leader_as_often_as_one() {
     let (_election, terms) = candidate(&own, "leader", "only");
     terms.recv_timeout(LONG).unwrap();
     let watches: Vec<_> = (0..100).map(|_| own.watch_leader("leader").unwrap()).collect();
-    watches.iter().for_each(|watch| await_leader(watch, "only"));
+    for watch in &watches {
+        await_leader(watch, "only");
+    }
     // The rate is that of watches at rest, so leave out their first two rounds.
     sleep(ms(500));
     let (before, begun) = (server.command_counts()["publish"], Instant::now());
@@ -152,7 +158,9 @@ fn sets_and_semaphores_need_no_rule_for_shared_connections() {
     let names = (0..8).map(|number| (format!("jobs{number}"), Mode::Exclusive));
     let both = [held(own.lock_set(names, quick())), held(own.semaphore("jobs", 2, quick()))];
     assert!(wait_until(LONG, || own.stats().unwrap().health_checks > 4));
-    both.iter().for_each(|whole| whole.release_wait(LONG).unwrap());
+    for whole in &both {
+        whole.release_wait(LONG).unwrap();
+    }
 }
 
 #[test]
@@ -168,7 +176,9 @@ fn a_set_keeps_no_later_lock_while_it_waits_for_a_paused_holder() {
     let later = held(own.lock("e", options("other")));
     assert_eq!(status(lock(&own, "a").try_acquire()), Status::Locked);
     proxy.resume();
-    [holder, later].iter().for_each(|lock| lock.release().unwrap());
+    for lock in &[holder, later] {
+        lock.release().unwrap();
+    }
     assert!(wait_until(LONG, || waiter.is_held()));
 }
 

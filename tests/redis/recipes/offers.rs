@@ -69,7 +69,9 @@ fn a_repeated_refusal_takes_few_commands_and_hides_no_free_permit() {
         let commands = || server.command_counts().values().sum::<u64>();
         let cost = |times| {
             let before = commands();
-            (0..times).for_each(|_| assert_eq!(status(attempt()), Status::Locked));
+            for _ in 0..times {
+                assert_eq!(status(attempt()), Status::Locked);
+            }
             (commands() - before) / times
         };
         assert!(cost(1) > 100, "the first attempt asks all slots");

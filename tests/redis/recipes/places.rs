@@ -71,7 +71,9 @@ fn the_limit_holds_between_one_and_more_places_and_the_views_show_it() {
 #[test]
 fn the_plain_lock_is_the_first_place_and_shares_its_fencing_counter() {
     let server = Server::start();
-    (0..5).for_each(|_| drop(held(plain(&server))));
+    for _ in 0..5 {
+        drop(held(plain(&server)));
+    }
     let (own, old) = (client(&server.url()), held(plain(&server)));
     assert_eq!(status(place(&server, 1).unwrap().try_acquire()), Status::Locked);
     let second = held(place(&server, 2));
@@ -116,7 +118,9 @@ fn a_crowd_of_single_attempts_gets_all_places() {
     let server = Server::start();
     let crowd: Vec<_> = (0..8).map(|_| place(&server, 8).unwrap()).collect();
     thread::scope(|scope| {
-        crowd.iter().for_each(|one| drop(scope.spawn(|| one.try_acquire().unwrap())));
+        for one in &crowd {
+            scope.spawn(|| one.try_acquire().unwrap());
+        }
     });
 }
 

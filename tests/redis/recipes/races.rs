@@ -69,7 +69,9 @@ fn evict_while_a_reader_returns(leaves_again: bool) {
         assert!(wait_until(LONG, || own.stats().unwrap().returns == 1));
         sleep(TIMEOUT + GRACE + ms(100));
         returning.verify(LONG).unwrap();
-        leaves_again.then(send_away);
+        if leaves_again {
+            send_away();
+        }
         barrier.open();
         let error = failure(evicting.join().unwrap());
         assert!(

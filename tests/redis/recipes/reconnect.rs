@@ -105,7 +105,9 @@ fn permits_and_sets_return_and_keep_exclusion() {
     assert_eq!(status(lock(&other, "b").try_acquire()), Status::Locked);
     assert_eq!(status(other.semaphore("gpu", 1, options()).unwrap().try_acquire()), Status::Locked);
     assert!(wait_until(LONG, || own.stats().unwrap().returns == 2));
-    [set, permit].iter().for_each(|whole| whole.release_wait(LONG).unwrap());
+    for whole in &[set, permit] {
+        whole.release_wait(LONG).unwrap();
+    }
     assert_eq!(other.list("*", LONG).unwrap(), []);
 }
 
@@ -138,7 +140,9 @@ fn a_least_hold_keeps_exclusion_through_a_reset() {
         let begun = Instant::now();
         held(own.lock(name, options.hold_at_least(ms(500)).unwrap().clone())).release().unwrap();
         own.flush(LONG).unwrap();
-        is_reset.then(|| reset(&server));
+        if is_reset {
+            reset(&server);
+        }
         lock(&other, name).acquire(Wait::For(LONG)).unwrap();
         assert!(begun.elapsed() >= ms(500));
     }

@@ -40,7 +40,9 @@ fn a_large_request_is_served_in_its_turn() {
     await_view(&own, "gpu", 3, &[0, 1], 1);
     let small = waiting(request(1));
     await_view(&own, "gpu", 3, &[0, 1], 2);
-    holders.iter().for_each(|holder| holder.release().unwrap());
+    for holder in &holders {
+        holder.release().unwrap();
+    }
     assert!(wait_until(LONG, || large.slots() == [0, 1, 2]));
     assert!(!small.is_held());
     large.release().unwrap();
@@ -86,7 +88,9 @@ fn a_crowd_of_single_attempts_gets_all_permits() {
     let request = |take| client(&server.url()).semaphore("gpu", 24, taking(take)).unwrap();
     let crowd: Vec<_> = [1, 2, 1, 2].repeat(4).into_iter().map(request).collect();
     thread::scope(|scope| {
-        crowd.iter().for_each(|one| drop(scope.spawn(|| one.acquire(Wait::Once).unwrap())));
+        for one in &crowd {
+            scope.spawn(|| one.acquire(Wait::Once).unwrap());
+        }
     });
     let mut slots: Vec<_> = crowd.iter().flat_map(Lock::slots).collect();
     slots.sort_unstable();

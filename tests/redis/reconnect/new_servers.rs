@@ -43,7 +43,9 @@ fn a_server_that_loads_old_data_serves_plain_locks_and_gets_the_token_of_a_holde
     let mut server = Server::with(&slow);
     settle(&server);
     let mut fill = redis::pipe();
-    (0..1_000).for_each(|n| _ = fill.cmd("SET").arg(n).arg("x".repeat(200)));
+    for n in 0..1_000 {
+        fill.cmd("SET").arg(n).arg("x".repeat(200));
+    }
     fill.cmd("SAVE").cmd("SET").arg("job-fence").arg(1_000).exec(&mut server.connection()).unwrap();
     let own = client(&server.tcp_url());
     let mut patient = options();

@@ -264,7 +264,9 @@ fn a_semaphore_whose_holders_are_back_is_locked_and_not_paused() {
 fn hiding(server: &Server, fields: &'static [&str]) -> String {
     let proxy = Proxy::editing(server.port(), move |piece| {
         if piece.is_reply() {
-            fields.iter().for_each(|field| piece.replace(field, &field.to_uppercase()));
+            for field in fields {
+                piece.replace(field, &field.to_uppercase());
+            }
         }
     });
     proxy.url()

@@ -183,7 +183,9 @@ fn holders_stay_subscribed_at_a_master_without_replicas_and_share_their_checks()
         server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
         assert!(wait_until(LONG, || checks() >= 2));
         server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
-        holders.iter().for_each(|holder| holder.verify(LONG).unwrap());
+        for holder in &holders {
+            holder.verify(LONG).unwrap();
+        }
         assert_eq!(server.command_counts()["subscribe"], subscriptions);
         assert!(checks() <= 16, "{}", checks());
     }

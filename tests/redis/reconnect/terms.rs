@@ -3,7 +3,7 @@
 use std::thread;
 
 use portalock::protocol::Names;
-use portalock::{Lock, LockOptions, Mode, Status, Wait};
+use portalock::{LockOptions, Mode, Status, Wait};
 
 use super::{brief, has_returned, held, is_told_first, keys, settled, waiter};
 use crate::support::locks::{census, client, lone_lock, watch};
@@ -179,7 +179,9 @@ fn exclusion_holds_if_a_waiter_in_the_line_has_heard_a_member_with_longer_times(
     holds.recv_timeout(LONG).unwrap();
     proxy.hold();
     server.kill();
-    between.iter().for_each(Lock::close);
+    for lock in &between {
+        lock.close();
+    }
     server.restart();
     is_told_first(&losses, &granted);
 }
@@ -229,7 +231,9 @@ fn a_loss_names_what_the_restarted_server_refuses_with() {
         server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
         settle(&server);
         let mut fill = redis::pipe();
-        (0..1_000).for_each(|n| _ = fill.cmd("SET").arg(n).arg("x".repeat(200)));
+        for n in 0..1_000 {
+            fill.cmd("SET").arg(n).arg("x".repeat(200));
+        }
         fill.cmd("SAVE").exec(&mut server.connection()).unwrap();
         let mut patient = options();
         patient.session_timeout(TIMEOUT * 2).unwrap();

@@ -29,7 +29,9 @@ pub fn start_all(locks: &[Lock], mode: Mode, wait: Wait) -> Receiver<Status> {
 }
 
 pub fn expect_all(results: &Receiver<Status>, count: usize, status: Status) {
-    (0..count).for_each(|_| assert_eq!(results.recv_timeout(LONG), Ok(status)));
+    for _ in 0..count {
+        assert_eq!(results.recv_timeout(LONG), Ok(status));
+    }
 }
 
 fn await_attempts(locks: &[Lock]) {
@@ -83,7 +85,9 @@ fn an_acquire_that_ends_before_its_turn_sends_nothing() {
     proxy.hold();
     let results = start_all(&locks, Mode::Exclusive, Wait::Forever);
     await_attempts(&locks);
-    locks.iter().for_each(Lock::cancel);
+    for lock in &locks {
+        lock.cancel();
+    }
     expect_all(&results, locks.len(), Status::Cancelled);
     proxy.resume();
     first.acquire(Wait::For(LONG)).unwrap();
@@ -107,7 +111,9 @@ fn two_clients_with_backlogs_never_hold_the_same_lock() {
                 if a.is_held() { a } else { b }.release().unwrap();
             }
         }
-        results.iter().for_each(|results| expect_all(results, 60, Status::Ok));
+        for results in &results {
+            expect_all(results, 60, Status::Ok);
+        }
     }
 }
 
@@ -152,7 +158,9 @@ fn readers_that_try_together_fail_only_beside_a_writer() {
         expect_all(&results, readers.len(), status);
     };
     try_together(Status::Ok);
-    readers.iter().for_each(|reader| reader.release_wait(LONG).unwrap());
+    for reader in &readers {
+        reader.release_wait(LONG).unwrap();
+    }
     let writer = lone_lock(&server.url(), "report");
     writer.acquire(Wait::For(LONG)).unwrap();
     try_together(Status::Locked);

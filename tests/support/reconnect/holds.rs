@@ -103,7 +103,9 @@ impl Hold {
 /// Checks that the holds are kept until the new master makes grants, and that the waiters follow their releases.
 /// `free` is the name of a free lock at that master.
 pub fn outlive_the_change(url: &str, free: &str, holds: &[Hold]) {
-    holds.iter().for_each(|hold| hold.has_returned(1));
+    for hold in holds {
+        hold.has_returned(1);
+    }
     let first = crate::support::locks::client(url).lock(free, patient()).unwrap();
     first.acquire(Wait::For(LONG)).unwrap();
     // A wrong grant to a waiter would come at the same time.

@@ -40,7 +40,9 @@ pub fn holds(url: &str, stem: &str, master: &Server, replica: &Server) -> Vec<Ho
     let (client, stale) = (client(url), format!("{stem}-stale"));
     let lock = |(_, name): &(_, String)| client.lock(name, counted.clone()).unwrap();
     let earlier: Vec<_> = kinds(&stale).iter().map(lock).collect();
-    earlier.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    for lock in &earlier {
+        lock.acquire(Wait::For(LONG)).unwrap();
+    }
     await_reservations(master, replica);
 
     if has(Feature::Users) {
@@ -49,7 +51,9 @@ pub fn holds(url: &str, stem: &str, master: &Server, replica: &Server) -> Vec<Ho
         replica.run::<()>(&["CONFIG", "SET", "masterauth", "wrong"]);
         master.run::<u64>(&["CLIENT", "KILL", "TYPE", "replica"]);
     }
-    earlier.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    for lock in &earlier {
+        lock.release_wait(LONG).unwrap();
+    }
     holds.extend(Hold::all(url, &format!("{stem}-lacking"), &patient()));
     holds.extend(Hold::all(url, &stale, &counted));
     let counts = ["known", "lacking", "stale"].map(|word| entries(replica, word).len());
