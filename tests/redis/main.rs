@@ -7,81 +7,22 @@
 //! * `PORTALOCK_IN_MEMORY`: locks of the memory transport instead of a server. `needs-a-server.txt`
 //!   lists the tests that cannot run this way.
 //! * `PORTALOCK_SEED`: repeats the random choices of a run.
-//! * `PORTALOCK_STORM_SECONDS`: how long each test in `storm` runs.
+//! * `PORTALOCK_STORM_SECONDS`: how long each test in `faults::storm` runs.
 
 #[path = "../support/mod.rs"]
 #[macro_use]
 mod support;
 
-mod acl;
-mod busy;
-mod calls;
-mod capture;
-mod choosing;
-mod clocks;
-mod commands;
-mod concepts;
-mod contract;
-mod counts;
-mod crash;
-mod crowds;
-mod cut_off;
-mod doctor;
-mod exclusion;
-mod expiry;
-mod fencing;
-mod fencing_clock;
-mod full_lists;
-mod garbage;
-mod garbling;
-mod hand_over;
-mod health;
-mod interrupts;
+mod api;
+mod connections;
+mod faults;
+mod grants;
 mod logged;
-mod loss;
-mod managed;
-mod memory;
-mod names;
-mod observed_periods;
-mod other_servers;
-mod partition;
-mod paths;
-mod pattern_subscribers;
-mod pauses;
-mod period;
-mod period_costs;
-mod pool_size;
-mod pooled_connections;
-mod queue;
-mod readers;
-mod reaping;
+mod pages;
 mod recipes;
 mod reconnect;
-mod recovery;
-mod release;
-mod replicas;
-mod report_order;
-mod resources;
-mod resp2;
-mod rollout;
-mod settings;
-mod shared;
-mod sleepers;
-mod stale_connections;
-mod stampede;
-mod standby;
-mod started;
-mod stats;
-mod storm;
-mod timeouts;
-#[cfg(feature = "tls")]
-mod tls;
-mod tries;
-mod trouble;
-mod unusable;
-mod verify;
-mod waiting_writers;
-mod wire;
+mod scale;
+mod servers;
 
 use std::time::Duration;
 

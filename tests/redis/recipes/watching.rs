@@ -6,7 +6,7 @@ use std::time::Instant;
 use portalock::{LeaderWatch, LockOptions, Status, Wait};
 
 use super::{far_from, held, reset};
-use crate::hand_over::monitor;
+use crate::pages::hand_over::monitor;
 use crate::support::proxy::Proxy;
 use crate::support::recipes::options;
 use crate::support::{Server, reconnect, wait_until};

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use portalock::Wait;
 
-use crate::queue::Queue;
+use crate::faults::queue::Queue;
 use crate::support::cut_off::{Topology, side_by_side};
 use crate::support::proxy::{Direction, Proxy};
 use crate::support::worker::Worker;

@@ -10,7 +10,7 @@ use crate::{LONG, checked_lock, client, failure, lock, lone_lock, ms, sharing_cl
 
 /// Gives the server the documented user without these rules. Returns its URL, or `None` if the server has no users.
 fn user_without(server: &Server, left_out: &[&str]) -> Option<String> {
-    let file = include_str!("../rules/server.acl");
+    let file = include_str!("../../rules/server.acl");
     let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock ")).unwrap();
     let mut words: Vec<_> = line.split(' ').chain(["&portalock-*"]).collect();
     words.retain(|word| !left_out.contains(word));

@@ -140,7 +140,7 @@ fn a_queue_needs_no_client_list_and_few_calls() {
 fn a_waiter_from_the_line_joins_without_a_count() {
     needs!(Resp3);
     let server = Server::start();
-    let monitored = crate::hand_over::monitor(&server);
+    let monitored = crate::pages::hand_over::monitor(&server);
     let locks = [(); 6].map(|()| seldom_checked_lock(&client(&server.url()), NAME));
     locks[0].acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
@@ -205,7 +205,7 @@ fn a_waiter_on_a_seat_sends_one_message_a_second() {
     assert_eq!(caused.get("eval"), None, "{caused:?}");
 }
 
-/// The times are random, so these are the limits for the shortest ones. `crowds::costs` has the mean.
+/// The times are random, so these are the limits for the shortest ones. `scale::crowds::costs` has the mean.
 #[test]
 fn a_waiter_in_the_line_looks_and_asks_at_most_once_a_second() {
     let in_line = 3;

@@ -11,7 +11,7 @@ use crate::{LONG, client, failure, lock, lone_lock, sharing_client, status};
 
 /// Gives a user this password alone, and the documented rules, which do not name `AUTH`.
 fn set_user(server: &Server, user: &str, password: &str) {
-    let file = include_str!("../../rules/server.acl");
+    let file = include_str!("../../../rules/server.acl");
     let rules = file
         .lines()
         .find_map(|line| line.strip_prefix("ACL SETUSER portalock on >secret "))

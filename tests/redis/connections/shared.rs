@@ -400,7 +400,7 @@ fn a_leave_that_a_busy_server_refuses_costs_no_later_holder() {
     for _ in 0..5 {
         let [first, second] = [(); 2].map(|()| lock(&client, "busy"));
         first.acquire(wait(5_000)).unwrap();
-        let script = crate::recovery::keep_busy(&server);
+        let script = crate::servers::recovery::keep_busy(&server);
         let released = first.release();
         while !script.is_finished() {
             let _ = redis::cmd("SCRIPT").arg("KILL").exec(&mut server.connection());

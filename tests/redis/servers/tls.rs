@@ -13,13 +13,13 @@ use rcgen::{
     date_time_ymd,
 };
 
+use crate::api::timeouts::assert_acquires_free_locks;
 use crate::support::fake::Fake;
 use crate::support::process::succeed;
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::tls::{Authority, Secure};
 use crate::support::wait_until;
-use crate::timeouts::assert_acquires_free_locks;
 use crate::{LONG, failure, lock, ms, soon, wait};
 
 /// The clients that the tests use for a server with TLS.

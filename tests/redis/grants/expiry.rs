@@ -152,7 +152,7 @@ fn the_command_of_the_manual_removes_only_leaked_keys() {
         server.run::<()>(&["SET", key, "1"]);
     }
     server.run::<()>(&["SET", "busy-lock-line", "1", "EX", "600"]);
-    let mut blocks = include_str!("../../docs/operations.md").split("```");
+    let mut blocks = include_str!("../../../docs/operations.md").split("```");
     let block = blocks.find(|block| block.starts_with("sh\nredis-cli --scan")).unwrap();
     let script =
         block["sh".len()..].replace("redis-cli", &format!("redis-cli -p {}", server.port()));

@@ -1,8 +1,8 @@
 //! Compares the hand-over in `docs/internals/concepts.md` with the commands that a server runs.
 
-use crate::hand_over::{Recording, named_channels, record};
+use crate::pages::hand_over::{Recording, named_channels, record};
 
-const PAGE: &str = include_str!("../../docs/internals/concepts.md");
+const PAGE: &str = include_str!("../../../docs/internals/concepts.md");
 
 fn documented() -> Vec<&'static str> {
     let block = PAGE.split_once("```text\n").expect("no block").1;

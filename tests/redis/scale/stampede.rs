@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use portalock::{LockOptions, Mode, Wait};
 
-use crate::hand_over::monitor;
+use crate::pages::hand_over::monitor;
 use crate::support::features::{Feature, has};
 use crate::support::proxy::Proxy;
 use crate::support::{Server, wait_until};

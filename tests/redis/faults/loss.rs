@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use portalock::{Lock, Loss, LossReason, Status, Wait};
 
-use crate::queue::Queue;
+use crate::faults::queue::Queue;
 use crate::support::locks::watch;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, soon, status, wait};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, Holder, LockOptions, State, Wait};
 
-use crate::queue::Queue;
+use crate::faults::queue::Queue;
 use crate::support::dice::Dice;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;

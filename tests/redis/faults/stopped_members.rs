@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portalock::State;
 
-use crate::queue::Queue;
+use crate::faults::queue::Queue;
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;

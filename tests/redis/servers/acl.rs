@@ -15,7 +15,7 @@ use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, fenced_lock, lock, lone_lock, ms, status, wait};
 
-const RULES: &str = include_str!("../rules/server.acl");
+const RULES: &str = include_str!("../../rules/server.acl");
 /// The steps that every lock needs. A rule that one of them needs is not optional.
 const ESSENTIALS: [&str; 4] = ["exclusive", "shared", "hand-over", "late"];
 
@@ -316,7 +316,7 @@ fn a_user_of_one_lock_needs_only_its_channels_and_keys() {
         "&jobs",
         "&jobs-*",
     ]);
-    let page = include_str!("../../docs/internals/servers.md");
+    let page = include_str!("../../../docs/internals/servers.md");
     assert!(page.contains("`%RW~jobs-fence %RW~jobs-lock-line %RW~jobs-lock-turn &jobs &jobs-*`"));
     let setup = Setup::new(&words);
     setup.hand_over("jobs").unwrap();

@@ -12,7 +12,7 @@ use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, ms, status, wait};
 
-const PAGE: &str = include_str!("../../docs/choosing.md");
+const PAGE: &str = include_str!("../../../docs/choosing.md");
 
 /// Reads a cell such as `0.75 s`.
 fn milliseconds(cell: &str) -> Option<u64> {

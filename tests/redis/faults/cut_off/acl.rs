@@ -7,7 +7,7 @@ use crate::support::proxy::BOTH_WAYS;
 use crate::{lock, wait};
 
 fn restricted(server: &Server) -> Topology<'_> {
-    Topology::of(server).with_user_of(include_str!("../../rules/server.acl"))
+    Topology::of(server).with_user_of(include_str!("../../../rules/server.acl"))
 }
 
 /// Shared connections need one more rule.

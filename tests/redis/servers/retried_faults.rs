@@ -16,7 +16,7 @@ use crate::{LONG, checked_lock, client, failure, fenced_lock, lone_lock, ms, wai
 #[test]
 fn an_acquire_waits_for_an_endless_script_and_names_it() {
     let server = Server::with(&[("lua-time-limit", "50")]);
-    let script = crate::recovery::keep_busy(&server);
+    let script = crate::servers::recovery::keep_busy(&server);
     let error = failure(lone_lock(&server.url(), "jobs").acquire(wait(300)));
     assert_eq!(error.status(), Status::Server, "{error}");
     assert!(error.message().contains("BUSY") && error.is_retryable(), "{error}");

@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
 use super::load::{expect_all, start_all};
-use crate::recovery::keep_busy;
+use crate::servers::recovery::keep_busy;
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::settle;
 use crate::support::{Server, wait_until};

@@ -10,7 +10,7 @@ use crate::support::locks::watch;
 use crate::support::{Server, wait_until};
 use crate::{LONG, checked_lock, client, lock, lone_lock, ms, status, wait};
 
-const PAGE: &str = include_str!("../../docs/operations.md");
+const PAGE: &str = include_str!("../../../docs/operations.md");
 
 /// The server ends idle connections, but not those that subscribe.
 #[test]

@@ -7,14 +7,14 @@ use crate::support::offers::check_offers;
 use crate::support::recipes::check_all;
 use crate::{LONG, ms, wait};
 
-const PAGE: &str = include_str!("../../../docs/operations.md");
+const PAGE: &str = include_str!("../../../../docs/operations.md");
 
 #[test]
 fn the_rules_of_the_page_and_of_earlier_releases_allow_every_step() {
     needs!(Users);
     let releases = [
-        include_str!("../../rules/server-0.1.0.acl"),
-        include_str!("../../rules/server-0.2.0.acl"),
+        include_str!("../../../rules/server-0.1.0.acl"),
+        include_str!("../../../rules/server-0.2.0.acl"),
     ];
     std::thread::scope(|scope| {
         for rules in releases.into_iter().chain([PAGE]) {
@@ -32,14 +32,14 @@ fn the_rules_of_the_page_and_of_earlier_releases_allow_every_step() {
 fn the_rules_of_the_page_contain_all_tested_parts() {
     needs!(Users);
     let additions =
-        [include_str!("../../rules/reconnect.acl"), include_str!("../../rules/recipes.acl")];
+        [include_str!("../../../rules/reconnect.acl"), include_str!("../../../rules/recipes.acl")];
     let whole: Vec<_> =
         PAGE.lines().filter(|line| line.starts_with("ACL SETUSER portalock ")).collect();
     assert_eq!(whole.len(), 2, "one rule for a server, and one for a cluster");
     let only_in_clusters = "+pubsub|shardchannels";
     for (rule, plain, needless) in [
         (whole[0], RULES, only_in_clusters),
-        (whole[1], include_str!("../../rules/cluster.acl"), ""),
+        (whole[1], include_str!("../../../rules/cluster.acl"), ""),
     ] {
         let parts = additions.into_iter().chain([plain]).flat_map(str::split_whitespace);
         for grant in parts.filter(|word| is_grant(word) && *word != needless) {

@@ -1,10 +1,10 @@
 //! Captures the hand-over of `docs/internals/hand-over.md` again: the traffic between two members and a real
 //! server, and the order in which the server runs the commands.
 
-use crate::hand_over::{Recording, named_channels, record};
+use crate::pages::hand_over::{Recording, named_channels, record};
 use crate::support::proxy::Direction;
 
-const PAGE: &str = include_str!("../../docs/internals/hand-over.md");
+const PAGE: &str = include_str!("../../../docs/internals/hand-over.md");
 
 // --- RESP -----------------------------------------------------------------------------------------
 

@@ -1,0 +1,11 @@
+//! Who gets the lock and when: exclusion and order, and the fencing tokens and periods that come with a grant.
+
+mod clocks;
+mod counts;
+mod exclusion;
+mod expiry;
+mod fencing;
+mod fencing_clock;
+mod observed_periods;
+mod period;
+mod readers;

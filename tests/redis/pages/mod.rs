@@ -1,0 +1,7 @@
+//! Numbers, traffic and procedures on the pages in `docs`, compared with what happens at a real server.
+
+mod capture;
+mod choosing;
+mod concepts;
+pub mod hand_over;
+mod rollout;

@@ -1,0 +1,8 @@
+//! What locks cost the server, also with many waiters.
+
+mod commands;
+mod crowds;
+mod full_lists;
+mod period_costs;
+mod stampede;
+mod standby;
