@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// holdLimit has the time of WithHoldAtMost as span, and the time of WithGrace. When both have passed after a grant, the
-// next goroutine may use the Mutex even without a release. A span of 0 means no limit.
+// holdLimit has the time limit of a hold: span is the time of WithHoldAtMost, and grace is the time of WithGrace. When
+// both have passed after a grant, the next goroutine may use the Mutex even without a release. A span of 0 means no
+// limit.
 //
 // This file handles what follows from that. A holding is the record of one grant, and the gate lets one goroutine at a
 // time use the Mutex. A holding is overtaken if it has expired and another acquire has begun before its release. The
@@ -100,8 +101,9 @@ func (c *mutexCore) overtake() {
 }
 
 // overtakenCaller returns the calling goroutine's expired holding, if the Mutex has been acquired again since and the
-// goroutine has not unlocked yet. Otherwise it returns nil. Such a goroutine must not mistake the next holder's lock or
-// fencing token for its own. The caller holds mu.
+// goroutine has not unlocked yet. It returns nil otherwise, and also if that goroutine owns the present holding. A
+// goroutine with only an expired holding must not mistake the next holder's lock or fencing token for its own. The
+// caller holds mu.
 func (c *mutexCore) overtakenCaller() *holding {
 	if len(c.late.holdings) == 0 {
 		return nil
@@ -150,8 +152,8 @@ func (c *mutexCore) endError(ended *holding) error {
 // have opened the gate, it closes the gate again. If another goroutine has passed already, regainGate releases the
 // present holding without a wait, and returns false. The caller holds mu.
 //
-// regainGate leaves writerPassed false even for a writer. The writer's hold has expired, so with WithFailWhenLocked a
-// reader should wait for this release, and not be refused.
+// With WithFailWhenLocked, the field writerPassed makes readers fail instead of waiting at the gate. regainGate does
+// not set that field even for a writer: the hold of that writer has expired, so readers should wait for this release.
 func (c *mutexCore) regainGate() bool {
 	if !c.held.openedGate {
 		return true
@@ -202,8 +204,12 @@ type lateReleases struct {
 }
 
 // of returns the oldest overtaken holding that the goroutine caller has still to unlock, or nil. If that goroutine also
-// owns the present holding, of skips the holdings that are marked mayBeUnlocked. Otherwise, after one forgotten Unlock,
-// every later Unlock of the goroutine would count for its previous holding, and release nothing.
+// owns the present holding, of skips the holdings for which the goroutine may have called Unlock already
+// (mayBeUnlocked).
+//
+// Suppose that a goroutine never unlocks its expired holding A, and locks B. Its next Unlock counts for A, so B stays
+// held, gets the mark mayBeUnlocked, and expires too. If B were not skipped, the Unlock for the next holding C would
+// count for B, and so on: no Unlock of that goroutine would release the lock again.
 func (l *lateReleases) of(caller goroutine, present *holding) *holding {
 	for _, held := range l.holdings {
 		if held.belongsTo(caller) && !(held.mayBeUnlocked && present.belongsTo(caller)) {
@@ -222,9 +228,9 @@ func (l *lateReleases) remove(released *holding) {
 	}
 }
 
-// countUnmatched counts an Unlock from a goroutine that owns no holding. It returns nil once there was such a call for
-// every overtaken holding and for the present one, because the present holder has then finished too. Until then it
-// returns the error with which the oldest overtaken holding was lost.
+// countUnmatched counts an Unlock from a goroutine that owns no holding. It returns nil, which lets the call release
+// the present holding, once there was such a call for every overtaken holding and for the present one, because all
+// their holders have then finished. Before that, it returns the error with which the oldest overtaken holding was lost.
 func (l *lateReleases) countUnmatched(present *holding) error {
 	// Do not count the call if one of the holdings belongs to WithLock, which releases again when its function returns.
 	// Two releases could then count for one holding, and end the lock of a holder that is still at work.
@@ -242,7 +248,7 @@ func (l *lateReleases) countUnmatched(present *holding) error {
 }
 
 // settle forgets the overtaken holdings once there was an unmatched Unlock for each of them. Call it only while there
-// is no present holding, because one of those calls could have been meant for that.
+// is no present holding, because one of those Unlock calls could have been meant for the present holding.
 func (l *lateReleases) settle() {
 	if l.unmatched >= len(l.holdings) {
 		*l = lateReleases{}

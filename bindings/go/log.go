@@ -62,8 +62,9 @@ func (l LogLine) String() string { return l.whole }
 // The handler runs in a goroutine of its own, so a slow handler delays no lock. If 4096 lines wait for the handler,
 // further lines are dropped, and a warning says how many.
 //
-// If the program never calls SetLogHandler, warnings go to standard error, once for each kind. The environment variable
-// PORTALOCK_LOG changes that: with the value off, error, warn, info or debug, all lines up to that level are written.
+// If the program never calls SetLogHandler, warnings and errors go to standard error, once for each kind. The
+// environment variable PORTALOCK_LOG changes that: with the value off, error, warn, info or debug, all lines up to that
+// level are written.
 func SetLogHandler(level LogLevel, handler func(LogLine)) {
 	if handler == nil || level < LogOff {
 		level = LogOff

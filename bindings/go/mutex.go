@@ -37,9 +37,9 @@ func (m *Mutex) Name() string { return m.core.name }
 // When ctx ends, Lock returns at once, and the library leaves the queue of waiters in the background. errors.Is then
 // finds ctx.Err() in the error, and also the reason why the server could not be used, if there was one.
 //
-// The other errors are [ErrTimeout], [ErrLocked] with [WithFailWhenLocked], [ErrClosed], [ErrAuth],
-// [ErrDenied], [ErrNotRedis], [ErrUnsupported] and [ErrFence]. With [WithTimeout] there is also the reason
-// why the server could not be used, such as [ErrRefused].
+// The other errors include [ErrTimeout], [ErrLocked] with [WithFailWhenLocked], [ErrClosed], [ErrInvalid], [ErrAuth],
+// [ErrDenied], [ErrNotRedis], [ErrUnsupported] and [ErrFence]. With [WithTimeout] or WithFailWhenLocked, the error can
+// also be the reason why the server could not be used, such as [ErrRefused].
 func (m *Mutex) Lock(ctx context.Context) error {
 	return m.lock(ctx, C.PL_MODE_EXCLUSIVE)
 }
@@ -89,16 +89,17 @@ func (m *Mutex) Unlock() error {
 }
 
 // UnlockUnused releases a lock whose job has not started, and removes its period of [WithHoldAtLeast], so that another
-// client can run the job. It removes the period even after a loss, and only then waits for the removal, up to 2 s. The
-// period of a read lock stays, because other readers may share it. The errors are those of [Mutex.Unlock].
+// client can run the job. It removes the period even if the lock has no connection, as after a loss. Only in that case
+// does it wait for the removal, for up to 2 s. The period of a read lock stays, because other readers may share it. The
+// errors are those of [Mutex.Unlock].
 func (m *Mutex) UnlockUnused() error {
 	defer runtime.KeepAlive(m)
 	return m.core.unlock(releaseCall{unused: true})
 }
 
-// Lost returns a channel that is closed when the held lock is lost, or when the Mutex is closed. Unlock does
-// not close it. Each time the lock is held there is a new channel, so call Lost after Lock. Lost returns nil
-// if the lock is not held.
+// Lost returns a channel that is closed when the held lock is lost, or when the Mutex is closed. Unlock does not close
+// it. Each time the lock is held there is a new channel, so call Lost after Lock. Between a loss and the Unlock, Lost
+// returns the closed channel. At other times it returns nil if the lock is not held.
 func (m *Mutex) Lost() <-chan struct{} {
 	defer runtime.KeepAlive(m)
 	m.core.mu.Lock()
@@ -168,8 +169,8 @@ func (m *Mutex) CertainFor() (time.Duration, bool) {
 // Verify asks the server whether the lock is still held: it sends a message, and waits for the server to send it back.
 // A nil result means that the lock was still held after the call began.
 //
-// It fails with [ErrLost], [ErrNotHeld] and [ErrClosed]. If the message does not come back, it fails with
-// [ErrTimeout] after 5 s, or with the error of ctx when ctx ends. The lock may then be lost, but the library
+// It fails with [ErrLost], [ErrNotHeld] and [ErrClosed]. If the message does not come back, it fails with the error of
+// ctx when ctx ends, or with [ErrTimeout] after 5 s if ctx has no deadline. The lock may then be lost, but the library
 // does not give it up.
 func (m *Mutex) Verify(ctx context.Context) error {
 	defer runtime.KeepAlive(m)
@@ -205,8 +206,8 @@ func (m *Mutex) forgotten() {
 	}
 }
 
-// Locker returns a sync.Locker for this Mutex. It waits without a limit. It panics with the *[Error] if Lock
-// or Unlock fails, for example because the lock was lost before Unlock.
+// Locker returns a sync.Locker for this Mutex. Its Lock has no context, so only [WithTimeout] limits the wait. The
+// Locker panics with the *[Error] if Lock or Unlock fails, for example because the lock was lost before Unlock.
 func (m *Mutex) Locker() sync.Locker { return locker{m, m.Lock} }
 
 // RLocker returns a sync.Locker that locks with RLock. Otherwise it is like [Mutex.Locker].

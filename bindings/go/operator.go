@@ -38,7 +38,7 @@ type Listing struct {
 
 // List returns the locks in use whose names fit a pattern of Redis, such as "*", in the order of their names. In a
 // cluster it asks all masters. It fails with [ErrDenied] if the user may not list channels. If ctx has no deadline,
-// List gives up when the server is silent for about 10 s. [Client.Listing] also says whether the list was cut short.
+// List gives up when the server is silent for about 9 s. [Client.Listing] also says whether the list was cut short.
 func (c *Client) List(ctx context.Context, pattern string) ([]LockInUse, error) {
 	listing, err := c.Listing(ctx, pattern)
 	return listing.Locks, err
@@ -89,10 +89,11 @@ func (l Listing) clone() Listing {
 // [WithGrace] to stop before the next grant, and keeps its other locks. Evict ends the connections of holders and
 // waiters that do not answer.
 //
-// It fails with [ErrDenied] if the user may not end connections, with [ErrUnsupported] if the holder uses Python's
-// portalocker, and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about 5 s to
-// confirm. For a semaphore it fails with [ErrInvalid], and the message names the locks of the single permits, which can
-// be evicted. An eviction that has begun goes on after ctx is cancelled.
+// It fails with [ErrDenied] if the user may not list or end connections, with [ErrUnsupported] if the holder uses
+// Python's portalocker, and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about
+// 4.4 s to confirm. For a semaphore it fails with [ErrInvalid], and the message names the locks of the single permits,
+// which can be evicted. Evict also fails as [Client.Holders] does, for example if the server cannot be used. An
+// eviction that has begun goes on after ctx is cancelled.
 func (c *Client) Evict(ctx context.Context, name string) (int, error) {
 	defer runtime.KeepAlive(c)
 	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) (int, error) {

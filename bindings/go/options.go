@@ -143,9 +143,9 @@ func textOption(value string, set func(*C.pl_client_options, *C.char, **C.pl_err
 	}}
 }
 
-// WithTimeout sets a limit for every Lock and RLock, beside their context: 1 ms to a year. After that time
-// they return [ErrTimeout], or the reason why the server could not be used. Without this option only the
-// context limits them. For one attempt without a wait, use [Mutex.TryLock].
+// WithTimeout sets a limit for all calls that wait for the lock, such as Lock, Acquire and WithLock, beside their
+// context: 1 ms to a year. After that time they return [ErrTimeout], or the reason why the server could not be used.
+// Without this option only the context limits them. For one attempt without a wait, use [Mutex.TryLock].
 func WithTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.timeout = d
@@ -160,7 +160,8 @@ func WithTimeout(d time.Duration) MutexOption {
 
 // WithCheckInterval sets the longest time between two checks by a waiter whether the holder has crashed: 1 ms to a
 // year. The default is 250 ms. When a writer that uses Python's portalocker comes first, a waiter leaves the lock's
-// channel so that this writer can get the lock. The waiter comes back after one to three of these intervals at most.
+// channel so that this writer can get the lock. The waiter comes back after one to three of these intervals, or as soon
+// as the channel is empty.
 func WithCheckInterval(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_check_interval(s.raw, milliseconds(d), e)
@@ -170,14 +171,18 @@ func WithCheckInterval(d time.Duration) MutexOption {
 // WithSessionTimeout sets how long a lock still counts as held without a confirmation from the server: 100 ms to a
 // year, 4 s by default. The lock survives a stall of the holder, the network or the server that lasts less than three
 // quarters of this time.
+//
+// With [WithReconnect] and sentinels or a cluster, the default grows to outlast a failover. If the URL has max_pause,
+// the default with WithReconnect is instead the longest time that fits into that pause.
 func WithSessionTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_session_timeout(s.raw, milliseconds(d), e)
 	}}
 }
 
-// WithGrace sets how long the program has to stop its work after the session timeout, before another client can
-// get the lock: 0 to a year, 500 ms by default.
+// WithGrace sets how long the program has to stop its work after the session timeout, before another client can get the
+// lock: 0 to a year, 500 ms by default. A holder also gets this time after [Client.Evict], and after the limit of
+// [WithHoldAtMost].
 func WithGrace(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.limit.grace = d
@@ -186,24 +191,24 @@ func WithGrace(d time.Duration) MutexOption {
 }
 
 // WithUnavailableTimeout sets how often a waiter asks the holder for a sign of life: 1 ms to a year, 1 s by default. A
-// holder or waiter also has to be silent for at least this time before a waiter ends its connection. One whose own
-// session timeout and grace add up to more may be silent for that longer time.
+// holder or waiter also has to be silent for at least this time before a waiter ends its connection. If its own session
+// timeout and grace add up to more, that holder or waiter may be silent for that longer time.
 //
-// A lock that sets this option, but neither [WithSessionTimeout] nor [WithGrace], has no session timeout. Its holder
-// may learn of a loss only after another client has got the lock.
+// A lock that sets this option, but none of [WithSessionTimeout], [WithGrace] and [WithReconnect], has no session
+// timeout. Its holder may learn of a loss only after another client has got the lock.
 func WithUnavailableTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_unavailable_timeout(s.raw, milliseconds(d), e)
 	}}
 }
 
-// WithHealthCheckInterval sets the longest time between two health checks of a held lock: 100 ms to a year, or
-// 0 for no limit; 10 s by default. A lock with a session timeout is checked at least four times in that
-// timeout.
+// WithHealthCheckInterval sets the longest time between two health checks of a held lock: 100 ms to a year, or 0 for no
+// limit; 10 s by default. A health check is a message that the connection sends to itself through the server. A lock
+// with a session timeout is checked at least four times in that timeout.
 //
-// A lock that sets this option, but neither [WithSessionTimeout] nor [WithGrace], has no session timeout. It is lost if
-// the server does not answer a check within the interval, or within the unavailable timeout if that is shorter. By then
-// another client may have got the lock.
+// A lock that sets this option, but none of [WithSessionTimeout], [WithGrace] and [WithReconnect], has no session
+// timeout. It is lost if the server does not answer a check within the interval, or within the unavailable timeout if
+// that is shorter. By then another client may have got the lock.
 func WithHealthCheckInterval(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_health_check_interval(s.raw, milliseconds(d), e)
@@ -228,13 +233,14 @@ func WithHoldAtLeast(d time.Duration) MutexOption {
 // [Mutex.Acquire], or [Mutex.WithLock] and [HoldOf]: the methods of a [Hold] never act on the next grant.
 //
 // With Lock and Unlock, the Mutex has to guess from the calling goroutine which hold a call means. The goroutine that
-// locked the expired hold still has to call Unlock, which returns [ErrLost] and leaves the next hold alone. Until then,
-// Held, Lost, Verify and FencingToken report on the expired hold to that goroutine, and on the next hold to any other.
+// locked the expired hold still has to call Unlock, which returns [ErrLost] and leaves the next hold alone. Until that
+// goroutine unlocks or locks again, Held, Lost, Verify and FencingToken report on the expired hold to that goroutine,
+// and on the next hold to any other.
 //
 // While the Unlock of an expired hold is missing, an Unlock from a goroutine that has locked neither hold could be
-// meant for the expired one. Such an Unlock returns ErrLost, so the present hold may last until its limit. If the same
-// goroutine has locked both holds, one of its Unlock calls fails in this way. After that, its Unlock ends its newest
-// hold, even if the call was meant for the expired one.
+// meant for the expired one. Such an Unlock returns ErrLost and releases nothing, so the present hold may last until
+// its limit. If the same goroutine has locked both holds, its first Unlock counts for the expired hold, and returns
+// ErrLost. Its next Unlock ends its newest hold, even if that call was meant for an expired one.
 func WithHoldAtMost(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.limit.span = d
@@ -251,8 +257,9 @@ func WithoutLinger() MutexOption {
 	}}
 }
 
-// WithResizable lets a [Semaphore] work together with holders that have set another number of permits. Each client
-// takes only slots below its own number of permits, so there are never more holders than the greatest number in use.
+// WithResizable lets a [Semaphore] work together with holders that have set another number of permits. Permits are
+// numbered from 0, and a client that has set N permits takes only those below N. So there are never more holders than
+// the greatest number in use.
 func WithResizable() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_resizable(s.raw, true, e)
@@ -262,8 +269,8 @@ func WithResizable() MutexOption {
 // WithTake sets how many permits each acquire of a [Semaphore] takes, all or none: from 1, which is the default, to the
 // semaphore's number of permits. [Permit.Slots] and [Semaphore.WithPermits] give the slots of these permits.
 func WithTake(permits int) MutexOption {
-	// Clamp the number to 0 or MaxInt32, both of which the library refuses. Otherwise the conversion to uint32 could
-	// wrap an invalid number around to a valid one.
+	// The conversion to uint32 could wrap a negative or huge number around to a valid one. So replace such a number by
+	// 0 or MaxInt32, both of which the library refuses.
 	if permits < 0 {
 		permits = 0
 	} else if permits > math.MaxInt32 {
@@ -307,9 +314,9 @@ func WithReconnect() MutexOption {
 	}}
 }
 
-// WithFailWhenLocked makes Lock and RLock fail with [ErrLocked] as soon as they see another holder or waiter.
-// After trouble with the server they still try again, until the time of [WithTimeout] is up or the context
-// ends.
+// WithFailWhenLocked makes the calls that would wait for the lock, such as Lock and RLock, fail with [ErrLocked] as
+// soon as they see another holder or waiter. After trouble with the server they still try again, until the time of
+// [WithTimeout] is up or the context ends.
 //
 // While another goroutine uses the same Mutex, Lock and RLock fail at once if either goroutine is a writer. The error
 // is ErrLocked, or the reason why the server cannot be used. Readers wait for each other, because only one goroutine at

@@ -14,11 +14,12 @@ const (
 	// How long most calls wait for the server if their context has no deadline.
 	defaultPatience = 5 * time.Second
 	// The timeout of a library call is this much longer than the time left in its context, so that the context ends
-	// first, and the caller gets the context's error.
+	// first, and the caller gets the context's error. The field query.probes describes the exception.
 	slack = 100 * time.Millisecond
 	// A library call is cancelled this long after its context has ended. In this time the call usually ends by itself,
-	// or finds out that the server is silent. If calls were cancelled at once, each new caller would open another
-	// connection to a stalled server.
+	// or finds out that the server is silent. Until then the call keeps its place in the queryPool, which holds back
+	// new callers. If calls were cancelled at once, each new caller would get a place, and open another connection to a
+	// stalled server.
 	overtime = time.Second
 	// The longest timeout that the C library accepts.
 	longestWait = 365 * 24 * time.Hour
@@ -132,8 +133,8 @@ func (q query[T]) callLibrary(ctx context.Context, k *clientCore, timeout time.D
 	return q.call(cancellable, name, milliseconds(timeout))
 }
 
-// cancelWith cancels the queries on the handle once ctx has been done for the time overtime. The library does not
-// cancel an eviction. Call stop before you free the handle.
+// cancelWith waits in a goroutine for ctx to end and for the constant overtime to pass, and then cancels the queries on
+// the handle. The library does not cancel an eviction. Call stop before you free the handle.
 func cancelWith(ctx context.Context, handle *C.pl_client) (stop func()) {
 	stopping, stopped := make(chan struct{}), make(chan struct{})
 	go func() {

@@ -17,8 +17,9 @@ type topic struct{ verb, name string }
 type queryPool struct {
 	threads  threadLimit
 	perTopic int
-	// A query needs a turn before it may take a thread. Each topic has perTopic turns, and all topics share these spare
-	// ones. Without them, a query to a slow server could use up its time behind earlier queries with the same topic.
+	// A turn is the permission to compete for one of the threads. Each topic has perTopic turns of its own, and all
+	// topics share these spare ones. Without spare turns, a query to a slow server could use up its time while it waits
+	// for earlier queries with the same topic.
 	spareTurns threadLimit
 
 	mu     sync.Mutex
@@ -52,16 +53,16 @@ func newQueryPool(threads, perTopic, spareTurns int) *queryPool {
 }
 
 // leastWaitToShare is how long a query without a deadline must have waited before it may return the timeout error of
-// another query. That is longer than the default timeout of Holders, so a short stall fails only the queries that had
-// already asked the server.
+// another query. This time is longer than the default timeout of Holders. So after a short stall of the server, the
+// queries that have only waited still make their own calls, and can succeed.
 const leastWaitToShare = 1500 * time.Millisecond
 
 // run waits for a thread, and makes the call. It returns nil if ctx ends before that.
 //
 // A query that had to wait can return the result of another query, and skip its own call. With sharesAnswers it takes
 // an answer if the other call began after this query arrived. It takes a timeout error if it has already waited as long
-// as its own timeout. Otherwise the queries would wait for a silent server one after another, and their timeouts would
-// add up.
+// as its own timeout (see also leastWaitToShare), and the other call's timeout was no shorter. If queries did not share
+// such errors, they would wait for a silent server one after another, and their timeouts would add up.
 func (p *queryPool) run(
 	ctx context.Context, about topic, sharesAnswers bool, timeout func() time.Duration,
 	call func(timeout time.Duration) (any, error),

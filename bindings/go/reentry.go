@@ -112,8 +112,9 @@ func (c *mutexCore) isWriter(mode C.pl_mode) bool {
 	return mode == C.PL_MODE_EXCLUSIVE && (c.written == nil || len(c.written) > 0)
 }
 
-// warnIfNested logs a warning if ctx comes from a function that holds this lock. The acquire does not fail, because the
-// caller may be a goroutine that the function has started, which can wait until the function returns.
+// warnIfNested logs a warning if ctx comes from a function that holds this lock, unless WithFailWhenLocked keeps the
+// acquire from waiting. It is only a warning, because the caller may be a goroutine that the function has started,
+// which can wait until the function returns.
 func (c *mutexCore) warnIfNested(ctx context.Context, mode C.pl_mode) {
 	if !c.failsWhenLocked && c.isNested(ctx, mode) {
 		logging.warn("an acquire waits for a lock that the function of its context holds; locks are not reentrant", c.name)

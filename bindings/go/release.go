@@ -15,7 +15,8 @@ import "C"
 
 import "context"
 
-// release releases a grant of the lock. It waits for the server's confirmation only if the library asks for one.
+// release releases a grant of the lock. It waits for the server's confirmation only if the server has not confirmed the
+// lock recently: see Mutex.Unlock.
 func (c *mutexCore) release(handle *C.pl_lock, hold C.pl_hold) error {
 	return c.runRelease(context.Background(), func() C.begun_release { return C.begin_release(handle, hold) })
 }

@@ -73,8 +73,8 @@ func (s *Semaphore) Acquire(ctx context.Context) (*Permit, error) {
 	return permitOf(s.AcquireHold(ctx))
 }
 
-// TryAcquire makes one attempt. It returns nil without an error if no permit is free, so check the Permit
-// as well as the error.
+// TryAcquire makes one attempt. It returns nil without an error if too few permits are free or a waiter comes first, so
+// check the Permit as well as the error.
 func (s *Semaphore) TryAcquire(ctx context.Context) (*Permit, error) {
 	return permitOf(s.TryAcquireHold(ctx))
 }
@@ -91,8 +91,8 @@ func (s *Semaphore) AcquireHold(ctx context.Context) (*Hold, error) {
 	return s.acquire(ctx, (*Mutex).Acquire)
 }
 
-// TryAcquireHold is like [Semaphore.TryAcquire], and returns the permit as a [Hold]. It returns nil without an error
-// if no permit is free.
+// TryAcquireHold is like [Semaphore.TryAcquire], and returns the permit as a [Hold]. It too returns nil without an
+// error if the semaphore is busy.
 func (s *Semaphore) TryAcquireHold(ctx context.Context) (*Hold, error) {
 	return s.acquire(ctx, (*Mutex).TryAcquire)
 }
@@ -141,7 +141,8 @@ type Permits struct {
 	// Total is the number of permits that the holders have set for the semaphore, or the greatest if their numbers
 	// differ. It is 0 if there is no holder.
 	Total int
-	// Holders are in the order of their slots, and Waiters in the order of the queue.
+	// Holders are in the order of their slots, and Waiters in the order of the queue. If a plain lock has the same
+	// name, its holders have no slot, and are listed first in Waiters.
 	Holders, Waiters []Holder
 }
 

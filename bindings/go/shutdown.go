@@ -11,15 +11,16 @@ import (
 
 // Shutdown is like [Client.Close], for a program that is about to exit. It ends all waits, and the contexts of the
 // functions that run under a lock, with [ErrClosed]. Then it waits until these functions have returned, and the server
-// has confirmed the release of their locks. So the next holder starts at once, also with [WithReconnect]. A lock that
-// was taken without a function, as by [Mutex.Lock] or [Semaphore.Acquire], is released at once.
+// has confirmed the release of their locks. So the next holder starts at once, also with [WithReconnect], unless a
+// period of [WithHoldAtLeast] still runs. A lock that was taken without a function, as by [Mutex.Lock] or
+// [Semaphore.Acquire], is released at once.
 //
 // Shutdown also waits for earlier releases that the server has not confirmed yet, unless [Client.Close] came first.
 //
 // If ctx ends first, Shutdown returns the error of ctx, and a function that still runs keeps its lock until it returns.
-// Shutdown also fails with [ErrLost] if a lock was lost, and with [ErrTimeout] if ctx has no deadline and a
-// confirmation takes 5 s. In each case the client is closed. Do not call Shutdown from a function under a lock, because
-// it would wait for that function.
+// Other errors include [ErrLost] if a lock was lost, and [ErrTimeout] if ctx has no deadline and the server does not
+// confirm within 5 s. In each case the client is closed. Do not call Shutdown from a function under a lock, because it
+// would wait for that function.
 func (c *Client) Shutdown(ctx context.Context) error {
 	runtime.SetFinalizer(c, nil)
 	k := c.core

@@ -8,14 +8,16 @@ import (
 	"time"
 )
 
-// Stats are the statistics of a Client at one moment, counted since [NewClient]. All values except Held, Waiting and
-// Stalled only rise. Later versions may add fields.
+// Stats are the statistics of a Client at one moment, counted since [NewClient]. All values except Held, Waiting,
+// Stalled and the percentiles in Waits only rise. Later versions may add fields.
 type Stats struct {
-	// Each call that asks for a lock, a permit or a lock set counts in one of these fields when it ends, with two
-	// exceptions that count nowhere: a call on a closed Mutex, and a call on a Semaphore that ends before the Mutex for
-	// its permit is made. Acquires counts the calls that succeeded, and Locked those that found the lock busy and did
-	// not want to wait. Timeouts counts those that ended with [ErrTimeout] or at the deadline of their context.
-	// Cancelled counts those that their context or Close cancelled, and Failed those that ended for any other reason.
+	// Each call that asks for a lock, a permit or a lock set counts in one of these fields when it ends, unless its
+	// acquire never began. That is so for a call on a closed Mutex, for an invalid call such as RLock on a lock set,
+	// and for a call on a Semaphore that ends while it still prepares its acquire.
+	//
+	// Acquires counts the calls that succeeded, and Locked those that found the lock busy and did not want to wait.
+	// Timeouts counts those that ended with [ErrTimeout] or at the deadline of their context. Cancelled counts those
+	// that their context or Close cancelled, and Failed those that ended for any other reason.
 	Acquires, Locked, Timeouts, Cancelled, Failed uint64
 	// HandOvers counts acquires that had to wait, and that got the lock when the holder or waiter before them
 	// left.
@@ -27,7 +29,8 @@ type Stats struct {
 	// Reaps counts the connections of other holders and waiters that this client has ended, because they did not
 	// answer.
 	Reaps uint64
-	// HealthChecks counts health checks that were sent.
+	// HealthChecks counts the messages that were sent to check a held lock: see [WithHealthCheckInterval] and
+	// [Mutex.Verify].
 	HealthChecks uint64
 	// Connections counts connections that were made and logged in.
 	Connections uint64

@@ -24,8 +24,8 @@ import (
 // a handle that was freed.
 type tally struct{ handle *C.pl_lock }
 
-// comes counts a call as waiting, and returns the start of the wait. When the wait is over, the caller has to call
-// hasTurn if it goes on to acquire, and otherwise the method ends.
+// comes counts a call as waiting, and returns the start of the wait. When the wait is over, the caller has to report
+// the outcome: with tally.hasTurn if it goes on to acquire, or with tally.ends if it gives up.
 func (t tally) comes() time.Time {
 	C.pl_lock_count_caller(t.handle)
 	return time.Now()

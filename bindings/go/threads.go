@@ -44,8 +44,8 @@ func (t threadLimit) leave() { t <- struct{}{} }
 // hold up the others. Never wait for a limit while you hold clientCore.mu or mutexCore.mu, because that would stall the
 // delivery of events, which needs these mutexes.
 type clientThreads struct {
-	// These limit the calls that do not wait for the server. composites is for building semaphores and lock sets, which
-	// takes far longer than building one lock, and brief is for the other calls.
+	// These limit the calls that wait for the server for a few milliseconds at most. composites is for building
+	// semaphores and lock sets, which takes far longer than building one lock, and brief is for the other calls.
 	brief, composites threadLimit
 	// These limit the calls that wait for the server. The final wait of Shutdown, in flush, uses the pool pings.
 	pings, queries, patientQueries, evictions *queryPool

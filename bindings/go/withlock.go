@@ -12,15 +12,19 @@ import (
 
 // WithLock acquires the lock, calls f, and releases the lock, also if f panics.
 //
-// The context of f ends when ctx ends, and when the lock is lost. After a loss, [Cause] of this context, and
-// of every context made from it, is [ErrLost]. It is [ErrClosed] if the Mutex was closed. [HoldOf] finds the
-// [Hold] in that context, with its fencing token. An acquire of the same lock with that context logs a warning, and
-// waits: locks are not reentrant.
+// The context of f ends when ctx ends, and when the lock is lost. After a loss, errors.Is finds [ErrLost] in the
+// [Cause] of this context, and of every context made from it. It finds [ErrClosed] if the Mutex was closed. [HoldOf]
+// finds the [Hold] in that context, with its fencing token.
 //
-// WithLock returns the error of [Mutex.Lock] if that fails, and else the error of f. If the lock was lost, errors.Is
-// finds both ErrLost and the error of f in the result. If the Mutex was acquired again after the loss, WithLock does
-// not release that later hold. If f itself unlocks, WithLock releases a later hold only if the goroutine of f has taken
-// it with Lock or a similar method.
+// Locks are not reentrant: an acquire of the same Mutex with that context logs a warning, and waits. The Try methods,
+// and a Mutex with [WithFailWhenLocked], neither warn nor wait, but report a busy lock.
+//
+// WithLock returns the error of [Mutex.Lock] if that fails. Otherwise it returns the error of f, the error of the
+// release as in [Mutex.Unlock], or one in which errors.Is finds both. So after a loss the result matches ErrLost,
+// whatever f returns.
+//
+// If the Mutex was acquired again after a loss, WithLock does not release that later hold. If f itself unlocks,
+// WithLock releases a later hold only if the goroutine of f has taken it with Lock or a similar method.
 func (m *Mutex) WithLock(ctx context.Context, f func(ctx context.Context) error) error {
 	_, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, forFunction, f)
 	return err
