@@ -9,8 +9,8 @@ use std::num::NonZeroU32;
 
 use portalock::protocol::{
     self, Audience, Call, Called, Cause, Come, Contender, Count, Counter, Event, ForeignStanding,
-    Front, Hold, HolderId, Input, MemberId, Mode, Output, Passed, Phase, Ping, Record, ReplyTo,
-    Standing, State, Stop, Suspect, Ticket, Time, Timer, Timing, Uptime,
+    Front, HoldMachine, HolderId, Input, MemberId, Mode, Output, Passed, Phase, Ping, Record,
+    ReplyTo, Standing, State, Stop, Suspect, Ticket, Time, Timer, Timing, Uptime,
 };
 
 use crate::case::Case;
@@ -67,7 +67,7 @@ pub enum Stimulus {
     Timer(u8),
     Stop(Stop),
     /// A timer of its hold.
-    Hold(protocol::hold::Timer),
+    HoldMachine(protocol::hold::Timer),
     LeaveTo(Heir),
 }
 
@@ -145,7 +145,7 @@ pub struct Facts {
 
 pub struct Book<'a> {
     case: &'a Case,
-    contenders: Vec<(Contender, Option<Hold>)>,
+    contenders: Vec<(Contender, Option<HoldMachine>)>,
     facts: Vec<Facts>,
     /// For each acquire, the ids that its contenders have had.
     ids: Vec<Vec<HolderId>>,
@@ -294,7 +294,7 @@ impl<'a> Book<'a> {
     fn enter(
         &mut self,
         mut after: Contender,
-        mut hold: Option<Hold>,
+        mut hold: Option<HoldMachine>,
         for_hold: Option<protocol::hold::Input>,
         who: u8,
         is_open: bool,
@@ -318,7 +318,7 @@ impl<'a> Book<'a> {
     fn step_both(
         &self,
         contender: &mut Contender,
-        hold: &mut Hold,
+        hold: &mut HoldMachine,
         input: Option<protocol::hold::Input>,
         who: u8,
         effects: &mut Vec<Effect>,
@@ -356,7 +356,7 @@ impl<'a> Book<'a> {
         }
     }
 
-    fn number(&mut self, both: (Contender, Option<Hold>), who: u8) -> Actor {
+    fn number(&mut self, both: (Contender, Option<HoldMachine>), who: u8) -> Actor {
         let (contender, hold) = &both;
         if contender.phase() == Phase::Gone {
             return GONE;

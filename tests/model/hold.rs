@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use portalock::protocol::hold::{Evidence, Input, KeyCheck, Output, Rules, Timer};
-use portalock::protocol::{Claim, Hold, HoldTimeouts, Timing, Uptime, Verdict};
+use portalock::protocol::{Claim, HoldMachine, HoldTimeouts, Timing, Uptime, Verdict};
 
 use crate::book::Effect;
 use crate::case::{Case, Guard};
@@ -19,7 +19,7 @@ const EVIDENCE: Evidence =
     Evidence { confirmed: Uptime::ZERO, is_reapable: false, is_master: true };
 
 /// Returns the hold of an acquire, if the case has holds.
-pub fn of(case: &Case, who: u8, timing: Timing) -> Option<Hold> {
+pub fn of(case: &Case, who: u8, timing: Timing) -> Option<HoldMachine> {
     let guard = case.guard(who)?;
     let rules = Rules {
         mode: case.plan(who).wants,
@@ -31,7 +31,7 @@ pub fn of(case: &Case, who: u8, timing: Timing) -> Option<Hold> {
         has_periods: guard.has_period(),
         period: guard.has_period().then_some(Duration::from_secs(60)),
     };
-    Some(Hold::new(rules, case.mutant.into()))
+    Some(HoldMachine::new(rules, case.mutant.into()))
 }
 
 impl Guard {
@@ -66,12 +66,12 @@ pub fn input(message: Message) -> Option<Input> {
 }
 
 /// Tells which of its timers are set: for the next question, and the deadline.
-pub fn armed(hold: &Hold) -> [bool; 2] {
+pub fn armed(hold: &HoldMachine) -> [bool; 2] {
     [Timer::Ask, Timer::Deadline].map(|timer| hold.due(timer).is_some())
 }
 
 /// Gives a hold an input, and adds what it does.
-pub fn tell(hold: &mut Hold, input: Input, who: u8, effects: &mut Vec<Effect>) {
+pub fn tell(hold: &mut HoldMachine, input: Input, who: u8, effects: &mut Vec<Effect>) {
     hold.handle(Uptime::ZERO, input);
     let command = |kind, n| Effect::Command(Message::new(kind, who).count(n));
     while let Some(output) = hold.next_output() {
@@ -90,7 +90,7 @@ pub fn tell(hold: &mut Hold, input: Input, who: u8, effects: &mut Vec<Effect>) {
 }
 
 /// Does what the session does at the end of a read, and at a timer that is due at once.
-pub fn catch_up(hold: &mut Hold, who: u8, effects: &mut Vec<Effect>) {
+pub fn catch_up(hold: &mut HoldMachine, who: u8, effects: &mut Vec<Effect>) {
     while let Some(timer) = hold.timer_due(Uptime::ZERO) {
         tell(hold, Input::Timer(timer), who, effects);
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::Result;
 use portalock::simulation::{
-    Action, AttemptId, Call, CallResult, Input, Job, Join, Machine, Notice, Now, Session,
+    Action, AttemptId, Input, Job, Join, Machine, Notice, Now, OpResult, Session, SessionOp,
 };
 
 use crate::socket::Plug;
@@ -89,13 +89,13 @@ pub trait Driver {
         }
     }
 
-    fn call(&mut self, actor: usize, line: usize, attempt: AttemptId, call: Call) -> Input {
+    fn call(&mut self, actor: usize, line: usize, attempt: AttemptId, call: SessionOp) -> Input {
         let (names, now) = (self.machine(actor).settings().names.clone(), self.time(actor).instant);
         let result = self.on_line(actor, line, |session| match session {
             Some(session) => session.call(&names, attempt, call, now),
             None => ended_session(now).call(&names, attempt, call, now),
         });
-        if let CallResult::Stopped { stopped, .. } = result
+        if let OpResult::Stopped { stopped, .. } = result
             && stopped.was_pending()
         {
             self.give_back(actor, line);

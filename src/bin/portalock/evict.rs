@@ -25,7 +25,7 @@ pub fn evict(client: &Client, arguments: &Evict) -> Outcome {
         .ended_pause
         .map(|ended| format!("ended a stored pause with {} left\n", pause::rounded(ended.left)));
     print(&told.chain(reaped).chain(ended).collect::<String>())?;
-    for stays in &stays {
+    if let Some(stays) = &stays {
         say(&format!("{name}: {stays}"));
     }
     Ok(exit::OK)
