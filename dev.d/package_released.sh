@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# `./dev package released`: runs the C, C++, Go and Ruby tests of the last two releases against today's library, headers and
+# `./dev package released`: runs the C, C++, Go and Ruby tests of the last three releases against today's library, headers and
 # bindings. A failure means that a program written for such a release may no longer work.
 
 # What is taken from the release. The tests in Rust compile the others, and start their servers.
@@ -37,7 +37,7 @@ released_tests() {
     PORTALOCK_ASSETS=$dir/assets
     prepare "tools that the tests need" need_for_tests || return
     dev.d/link-dependencies "$TARGET/debug" "$dir/target/debug"
-    for revision in "${BEFORE[@]: -2}"; do
+    for revision in "${BEFORE[@]: -3}"; do
         prepare "the tests of $revision" released_tree "$dir/source" "$revision" || continue
         tests "the tests of $revision with this version" env -C "$dir/source" "CARGO_TARGET_DIR=$dir/target" CARGO_INCREMENTAL=0 \
             "${RUN[@]}" --test programs -- "$@"
