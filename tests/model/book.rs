@@ -67,7 +67,7 @@ pub enum Stimulus {
     Timer(u8),
     Stop(Stop),
     /// A timer of its hold.
-    HoldMachine(protocol::hold::Timer),
+    Hold(protocol::hold::Timer),
     LeaveTo(Heir),
 }
 
