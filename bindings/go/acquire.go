@@ -23,8 +23,9 @@ const (
 	forNextTerm
 )
 
-// acquire waits for the lock, and blocks no thread of the operating system meanwhile. It first waits at the gate, where
-// the goroutines that share this Mutex take turns, and then for the grant from the library.
+// acquire waits for the lock. It first waits at the gate, a channel at which the goroutines that share this Mutex take
+// turns, and then for the grant from the C library. It blocks a thread of the operating system for a few milliseconds
+// at most.
 func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (held *holding, err error) {
 	begun := time.Now()
 	c.warnIfNested(ctx, mode)
@@ -103,14 +104,16 @@ func (c *mutexCore) outage() *Error {
 	return outage
 }
 
-// enter passes the gate, so that this goroutine is the only one that acquires through this Mutex. Normally it waits for
-// its turn. With WithFailWhenLocked, only a reader waits, and only behind other readers.
+// enter passes the gate, so that this goroutine is the only one that acquires through this Mutex. Normally enter waits
+// while another goroutine uses the Mutex. With WithFailWhenLocked it fails instead, except that a reader may wait
+// behind other readers.
 func (c *mutexCore) enter(ctx context.Context, mode C.pl_mode, begun time.Time) error {
 	if !c.failsWhenLocked {
 		return c.awaitGate(ctx, begun)
 	}
-	// A writer never waits, and a reader must not wait in two cases. Inside a function that holds this lock, the reader
-	// would wait for itself. While the server cannot be used, the acquire ahead of the reader may never end.
+	// With WithFailWhenLocked a writer does not wait for its turn, and a reader must not wait in two cases. Inside a
+	// function that holds this lock, the reader would wait for itself. While the server cannot be used, the acquire
+	// ahead of the reader may never end.
 	if c.isWriter(mode) || c.isNested(ctx, mode) || c.outage() != nil {
 		if entered, err := c.tryEnter(ctx, mode); entered || err != nil {
 			return err
@@ -208,9 +211,9 @@ func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode) (bool, error) 
 	return false, c.refuse(ctx)
 }
 
-// passGate passes the gate if it is open. In the same step under mu it records whether a writer has passed, so that no
-// reader starts to wait behind a writer. If a cancelled acquire occupies the gate, passGate returns a channel that is
-// closed when that acquire ends.
+// passGate passes the gate without waiting. It fails if the gate is occupied, and for a writer also while readers wait
+// at the gate. It passes and sets writerPassed without unlocking mu in between, so that no reader starts to wait behind
+// a writer. If a cancelled acquire occupies the gate, passGate returns a channel that is closed when that acquire ends.
 func (c *mutexCore) passGate(mode C.pl_mode) (passed bool, ending <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -226,9 +229,9 @@ func (c *mutexCore) passGate(mode C.pl_mode) (passed bool, ending <-chan struct{
 	}
 }
 
-// refuse handles a call that cannot pass the gate and does not wait. It updates the statistics, and returns the reason:
-// ctx has ended, the Mutex is closed, or the server cannot be used. It returns nil if the only obstacle is another
-// goroutine that uses this Mutex.
+// refuse returns the error for a call that gives up without passing the gate: ctx has ended, the Mutex is closed, or
+// the server cannot be used. It returns nil if the only obstacle is another goroutine that uses this Mutex. It also
+// counts the call in the statistics, unless the reason is that the Mutex is closed.
 func (c *mutexCore) refuse(ctx context.Context) error {
 	if ctx.Err() != nil {
 		c.tally.endsAtOnce(outcomeOf(ctx))

@@ -38,8 +38,11 @@ func withCause(parent context.Context) (context.Context, func(error)) {
 	}
 }
 
-// Cause returns why a context of [Mutex.WithLock], or one made from it, has ended. If the lock was lost, this
-// is an *[Error] that is [ErrLost]. Otherwise it is ctx.Err(). With Go 1.20 or newer it is context.Cause.
+// Cause returns why a context of [Mutex.WithLock], or one made from it, has ended. The result is an *[Error] in which
+// errors.Is finds [ErrLost] if the lock was lost, and [ErrClosed] if the Mutex was closed. If the context was cancelled
+// from outside, the result is ctx.Err(), or the cause that the program has given.
+//
+// With Go 1.20 or newer, Cause is the same as context.Cause.
 func Cause(ctx context.Context) error {
 	err := ctx.Err()
 	c, some := ctx.Value(causeKey{}).(*causeContext)

@@ -17,8 +17,8 @@ import (
 	"unsafe"
 )
 
-// Client has the settings for one Redis server, and the connections to it. All goroutines can use the same
-// Client.
+// Client has the settings for a Redis server, a master with its sentinels, or a cluster, and the connections to these
+// servers. All goroutines can use the same Client.
 //
 // A Client has one goroutine, which receives the events of its locks. This goroutine waits in the poller of
 // the runtime, and uses no thread of the operating system.
@@ -54,8 +54,9 @@ type clientCore struct {
 // unix:///path[?db=N&user=…&pass=…]. docs/connecting.md lists the other schemes: rediss, redis-sentinel,
 // redis-cluster, and memory for tests.
 //
-// NewClient fails with [ErrInvalid] for a bad URL or option, and with [ErrUnsupported] if the scheme is unknown or the
-// installed C library is too old. It can also fail with [ErrTooManyFiles], because it opens a pipe for events.
+// NewClient fails with [ErrInvalid] for a bad URL or option, or a file of an option that cannot be used. It fails with
+// [ErrUnsupported] if it does not support the URL, or the installed C library is too old. Other errors include [ErrTLS]
+// if the system has no trusted CAs, and [ErrTooManyFiles], because the client opens a pipe for events.
 func NewClient(url string, options ...ClientOption) (*Client, error) {
 	if err := checkLibrary(); err != nil {
 		return nil, err
@@ -140,8 +141,8 @@ func noDescriptor(number syscall.Errno) error {
 }
 
 // SetCredentials sets the password, and also the user unless user is empty. New connections use the new credentials.
-// Open connections log in again and keep their locks. With the protocol RESP2, the connection of a lock keeps the old
-// login until the lock ends.
+// Open connections log in again and keep their locks; if the server refuses that, they keep the old login. With the
+// protocol RESP2, a connection also keeps the old login as long as it holds a lock or waits for one.
 //
 // SetCredentials does not wait for the server: [Client.Ping] shows whether the server accepts the credentials.
 // SetCredentials fails with [ErrInvalid] or [ErrClosed].
@@ -190,7 +191,8 @@ func (c *Client) Ping(ctx context.Context) (time.Duration, error) {
 // the server. It uses a connection of its own, which the client keeps for the next query.
 //
 // Holders fails with [ErrUnclear] if some holders or waiters do not answer. The lock may then be held. Holders waits
-// 1 s for the answers. If ctx has a deadline, it waits for most of the time until that deadline instead.
+// about 0.8 s for the answers. If ctx has a deadline, it waits for most of the time until that deadline instead. The
+// other errors are [ErrInvalid], [ErrClosed], the error of ctx, and the reason why the server cannot be used.
 func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 	defer runtime.KeepAlive(c)
 	return c.core.holders(ctx, name)
@@ -202,7 +204,7 @@ func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 // whose names add an ending such as "-lock-events", so names with these endings are refused. docs/options.md lists
 // them.
 //
-// Two Mutexes with the same name exclude each other, as if they were in different processes.
+// Two Mutexes with the same name compete for the same lock, as if they were in different processes.
 func (c *Client) NewMutex(name string, options ...MutexOption) (*Mutex, error) {
 	text, err := cString(name)
 	if err != nil {

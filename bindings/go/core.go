@@ -74,10 +74,11 @@ type mutexCore struct {
 	// No writer may pass while a reader waits, so a reader that was allowed to wait never ends up behind a writer.
 	writerPassed   bool
 	waitingReaders int
-	// Who began the latest attempt. If the attempt gets the lock, its holding gets a copy.
+	// taker says who has begun the latest acquire. If that acquire gets the lock, taker is copied into the new holding.
 	taker taker
-	// True once the lock of a WithLock call has been released before its function returned. From then on the Mutex
-	// records which goroutine locks it, so that the end of WithLock cannot release another goroutine's lock.
+	// True once the program has itself released the lock of a WithLock call, while the function of that call still ran.
+	// Another goroutine can then lock the Mutex before the function returns. So from then on the Mutex records which
+	// goroutine locks it, and the end of WithLock does not release another goroutine's lock.
 	releasedEarly bool
 	// The latest request that Verify has sent to the server. The request may have ended already.
 	verification *verification
@@ -104,7 +105,8 @@ type attempt struct {
 
 // taker says who has acquired the lock, which decides who may release it.
 type taker struct {
-	// The goroutine that has acquired the lock, or unknownGoroutine. It is never recorded if needsHandle is set.
+	// The goroutine that has acquired the lock. It is unknownGoroutine if needsHandle is set, or if the Mutex has no
+	// need to tell goroutines apart: see mutexCore.caller.
 	owner goroutine
 	// True if the lock was taken with Acquire or a similar method. Only the Hold that this method returned can release
 	// the lock, and Mutex.Unlock cannot.
@@ -114,25 +116,28 @@ type taker struct {
 // holding is this package's record of one grant of the lock. It lasts until the release, even if the lock is lost
 // before that.
 type holding struct {
-	// over is closed when the lock is lost or the Mutex is closed, and err then says why. The method ended creates the
-	// channel on demand, because most programs never ask for it.
+	// over is closed when the lock is lost, the release fails or the Mutex is closed, and err then says why. The method
+	// ended creates the channel on demand, because most programs never ask for it.
 	over chan struct{}
 	err  error
 	id   C.pl_hold
 	// True if this holding belongs to a call of WithLock, which releases the lock when its function returns.
 	scoped bool
-	// True if Held or CertainFor has told the program that the lock is not held. After a pause of the process the hold
-	// can go on in spite of that answer, but Campaign has to treat it as lost.
+	// True if Held or CertainFor has told the program that the lock is not held. That answer can come without a loss,
+	// if the process has stalled and the server then confirms the lock again. Campaign still treats the term as lost,
+	// because the leader may have returned on that answer, and did not mean to resign.
 	denied bool
 	// True if the program called UnlockUnused or ReleaseUnused after Close, while the function of WithLock still ran.
 	// The end of WithLock then removes the period of WithHoldAtLeast.
 	unused atomic.Bool
 	taker
-	// True if the goroutine that owns this holding has called Unlock, and the call was counted as the late release of
-	// its earlier, expired holding. The call may have been meant for this holding instead: see lateReleases.of.
+	// True if the goroutine that owns this holding has called Unlock while it still had to unlock an earlier holding,
+	// which had expired under WithHoldAtMost. The Mutex has counted that call for the earlier holding, although the
+	// goroutine may have meant this one. lateReleases.of explains why that matters.
 	mayBeUnlocked bool
-	// With WithHoldAtMost, timer waits first for the time limit, and then for the grace. openedGate is true if both are
-	// over, so that the gate was opened for the next goroutine without a release.
+	// With WithHoldAtMost, timer waits first for that time limit, and then for the time of WithGrace. openedGate is
+	// true if both times are over, and the timer has opened the gate for the next goroutine although no release has
+	// come.
 	timer      *time.Timer
 	openedGate bool
 }
@@ -248,8 +253,9 @@ func (c *mutexCore) onAcquired(e event) {
 // holds returns whether the library still regards the lock as held, however long ago the server last confirmed that.
 func (c *mutexCore) holds() bool { return C.pl_lock_verified_age(c.handle) >= 0 }
 
-// tell returns held, which is the answer that the program is about to get from Held or CertainFor. It records a
-// negative answer in the present holding, for wasLost. The caller holds mu.
+// tell returns its argument, which is the answer that Held or CertainFor is about to give to the program. If the answer
+// is "not held", tell records that in the present holding, so that Campaign treats the term as lost. The caller holds
+// mu.
 func (c *mutexCore) tell(held bool) bool {
 	if c.held != nil && !held {
 		c.held.denied = true
@@ -316,8 +322,8 @@ func (c *mutexCore) onTrouble(trouble *Error) {
 func (c *mutexCore) onLost(loss *Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// If the library holds the lock now, the event is late. It belongs to an earlier holding, whose Unlock has already
-	// returned the loss.
+	// If the library holds the lock now, this report of a loss has come late. It belongs to an earlier holding, and
+	// must not end the present one.
 	if c.held != nil && !c.holds() {
 		c.held.end(loss)
 	}
@@ -382,8 +388,8 @@ func (c *mutexCore) unlock(call releaseCall) error {
 	return err
 }
 
-// endRelease records that a release has ended with err. It returns true if Close came during the release and kept the
-// handle, which unlock then has to free. It also returns the error for unlock to report.
+// endRelease records that a release has ended with err. The first result is true if Close was called during the
+// release, and has left the handle for unlock to free. The second result is the error for unlock to report.
 func (c *mutexCore) endRelease(held *holding, err error) (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -397,9 +403,11 @@ func (c *mutexCore) endRelease(held *holding, err error) (bool, error) {
 	return c.kept != nil, err
 }
 
-// letGo checks that the call may release the present holding, moves that holding to c.releasing, and returns it with
-// the handle. If letGo fails, the handle is nil, except at the end of a WithLock whose Mutex was closed. The caller
-// then has to free the handle.
+// letGo is the first step of unlock. It checks that the call may release the present holding, moves that holding to
+// c.releasing, and returns it with the library's handle.
+//
+// With an error, letGo returns a handle in only one case: the Mutex was closed while a function of WithLock ran, and
+// that function has now returned. The caller then has to free the handle, which releases the lock.
 func (c *mutexCore) letGo(call releaseCall) (*C.pl_lock, *holding, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -422,9 +430,10 @@ func (c *mutexCore) letGo(call releaseCall) (*C.pl_lock, *holding, error) {
 	return c.handle, held, nil
 }
 
-// letGoAfterClose handles a release of a closed Mutex. If Close has kept the handle for a running WithLock, and the
-// call is the end of that WithLock, it returns the handle. Otherwise it returns nil, and at most records that the end
-// of WithLock has to remove an unused period. The caller holds mu.
+// letGoAfterClose handles a request to release a closed Mutex. Close keeps the lock and the handle while a function of
+// WithLock runs. If the request comes from the end of that WithLock, letGoAfterClose returns the handle to be freed,
+// and otherwise nil. If the request is an UnlockUnused or ReleaseUnused for that function's lock, it records that the
+// end of WithLock has to remove the period of WithHoldAtLeast. The caller holds mu.
 func (c *mutexCore) letGoAfterClose(call releaseCall) *C.pl_lock {
 	if c.keptFor == nil || call.own != nil && call.own != c.keptFor {
 		return nil
@@ -438,7 +447,7 @@ func (c *mutexCore) letGoAfterClose(call releaseCall) *C.pl_lock {
 	return nil
 }
 
-// close closes the Mutex. It returns false as first if the Mutex was closed before, and says whether the lock was held.
+// close closes the Mutex. The result first is true if the Mutex was still open, and held is true if it had a holding.
 func (c *mutexCore) close() (first, held bool) {
 	finish, held := c.retire()
 	if finish != nil {

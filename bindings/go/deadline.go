@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// If a context has still not ended mostLate after its deadline, the package ignores that deadline. Such contexts exist:
-// a wrapper that detaches a context from its parent may still report the parent's deadline, and a context may use a
-// fake clock.
+// mostLate is how long after its deadline a context may take to end. If it has not ended by then, the package ignores
+// the deadline. Such contexts exist: a wrapper that detaches a context from its parent may still report the parent's
+// deadline, and a context may use a fake clock.
 const mostLate = time.Second
 
 var noDeadline time.Time
@@ -23,9 +23,9 @@ func deadlineOf(ctx context.Context) time.Time {
 	return noDeadline
 }
 
-// waitLimit returns the timeout in milliseconds for the library's acquire. That is the rest of WithTimeout, counted
-// from begun, or the time until the context's deadline if that is shorter. The library has to know the deadline, or it
-// would hand a busy lock to waiters that are about to give up.
+// waitLimit returns the timeout in milliseconds for the library's acquire: what is left of WithTimeout since begun, or
+// the time until the context's deadline if that is shorter. With neither, it returns PL_WAIT_FOREVER. The library has
+// to know the deadline, or it would hand a busy lock to waiters that are about to give up.
 func (c *mutexCore) waitLimit(deadline, begun time.Time) C.int64_t {
 	limit := C.int64_t(C.PL_WAIT_FOREVER)
 	if c.timeout > 0 {
@@ -48,9 +48,10 @@ func atLeastOneMillisecond(left time.Duration) C.int64_t {
 	return milliseconds(left)
 }
 
-// blameDeadline returns the error to report for a failed acquire. The library's timer can fire just before that of ctx.
-// So after a retryable failure past the deadline, blameDeadline waits for ctx to end, and returns the error of ctx. It
-// returns nil if ctx does not end within mostLate, and the caller then has to acquire again.
+// blameDeadline returns the error to report for a failed acquire. The library gets the deadline of ctx as its timeout,
+// and can time out just before ctx ends, but the program expects the error of ctx. So after a retryable failure past
+// the deadline, blameDeadline waits for ctx to end, and returns that error, or ErrClosed if the Mutex is closed first.
+// It returns nil if ctx does not end within mostLate, and the caller then has to acquire again.
 func (c *mutexCore) blameDeadline(ctx context.Context, deadline time.Time, failed *Error) *Error {
 	if deadline.IsZero() || !failed.Retryable || time.Now().Before(deadline) {
 		return failed

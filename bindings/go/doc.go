@@ -1,6 +1,6 @@
-// Package portalock provides distributed locks over a Redis server. A lock is held by a live subscription,
-// not by a key that expires. If the process of the holder dies, the lock is free at once. There is no lease
-// to renew.
+// Package portalock provides distributed locks over a Redis server. A lock is held by a live subscription, not by a key
+// that expires, so there is no lease to renew. If the process of the holder dies, the lock is free at once, unless
+// [WithReconnect] or [WithHoldAtLeast] keeps it taken.
 //
 // A [Client] has the connections to a server, and a [Mutex] is a lock on it:
 //
@@ -30,8 +30,8 @@
 //
 // # Errors
 //
-// The errors of this package have the type *[Error]. Compare them with errors.Is and the Err… values. If a
-// context has ended, errors.Is(err, context.Canceled) or errors.Is(err, context.DeadlineExceeded) is true.
+// The errors of this package have the type *[Error]. Compare them with errors.Is and the Err… values. If a call fails
+// because its context has ended, errors.Is also finds context.Canceled or context.DeadlineExceeded.
 //
 // # Log
 //
@@ -45,6 +45,6 @@
 //
 // # Building
 //
-// The package needs cgo. The packaged module contains the C library; with musl, build with the tag musl. A checkout
-// needs the C library portalock in a place where pkg-config finds it.
+// The package needs cgo. A released version of the module contains the C library; with musl, build with the tag musl.
+// To build from a clone of the repository, install the C library portalock where pkg-config finds it.
 package portalock

@@ -12,9 +12,12 @@ import (
 
 // Campaign takes part in a leader election, in which the holder of this lock is the leader. Each time it gets the lock,
 // a term begins, and Campaign calls lead as [Mutex.WithLock] would: the context of lead ends when the lock is lost.
-// After a loss, Campaign waits for the lock again, however lead has learned of the loss, and whatever lead returns.
+// After a loss, Campaign ignores what lead returns, and waits for the lock again. A term also counts as lost if Held or
+// CertainFor has reported during the term that the lock is not held.
 //
-// To resign, end ctx, or return from lead while the lock is still held. Campaign then returns what WithLock returns.
+// To resign, end ctx, or return from lead while the lock is still held. Campaign then returns what WithLock returns. It
+// also returns if an acquire fails, with the error of [Mutex.Lock].
+//
 // Callers of [Client.WatchLeader] see the label of [WithLabel]. [HoldOf] finds the [Hold] of a term in the context of
 // lead.
 func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) error) error {

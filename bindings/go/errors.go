@@ -46,15 +46,15 @@ var (
 	ErrTimeout error = StatusTimeout
 	// ErrLocked: another holder or waiter comes first, and the caller did not want to wait.
 	ErrLocked error = StatusLocked
-	// ErrActive: the lock is being acquired, or is held.
+	// ErrActive: the C library was asked to acquire a lock object that is already being acquired, or is held.
 	ErrActive error = StatusActive
-	// ErrNotHeld: the lock is not held.
+	// ErrNotHeld: the caller does not hold the lock, or has asked for a fencing token that its grant does not have.
 	ErrNotHeld error = StatusNotHeld
 	// ErrLost: the lock was held, and was lost before its release.
 	ErrLost error = StatusLost
-	// ErrCancelled: the acquire was cancelled before it got the lock.
+	// ErrCancelled: the context of a call was cancelled, or its deadline has passed. errors.Is also finds ctx.Err().
 	ErrCancelled error = StatusCancelled
-	// ErrInvalid: an argument is missing or out of range.
+	// ErrInvalid: an argument or an option is not valid, or does not fit the lock or semaphore that has this name.
 	ErrInvalid error = StatusInvalid
 	// ErrRefused: nothing listens at the server's address.
 	ErrRefused error = StatusRefused
@@ -74,7 +74,7 @@ var (
 	ErrDisconnected error = StatusDisconnected
 	// ErrForked: a parent of this process made the Client or the Mutex before a fork.
 	ErrForked error = StatusForked
-	// ErrUnsupported: the library was built without this feature, or does not know it.
+	// ErrUnsupported: the library, the server or another client of the lock lacks a feature that the call needs.
 	ErrUnsupported error = StatusUnsupported
 	// ErrInternal: a fault of the library. Please report it.
 	ErrInternal error = StatusInternal
@@ -112,7 +112,7 @@ func (s Status) retryable() bool {
 // Error is the error type of this package. It never contains a password. It does not change, so several
 // goroutines can read it at the same time.
 type Error struct {
-	// Status is the kind of error. It is StatusCancelled if a context has ended.
+	// Status is the kind of error. It is StatusCancelled if the call has failed because its context has ended.
 	Status Status
 	// Message is a text for people, in one line.
 	Message string
@@ -126,7 +126,8 @@ type Error struct {
 func (e *Error) Error() string { return "portalock: " + e.Message }
 
 // Is returns whether target is the status of this error, or one of its causes. A cause is the error of a context that
-// has ended, an earlier failure to use the server, or the error of a function that ran under the lock.
+// has ended, an earlier failure to use the server, the error of a function that ran under the lock, or an error of the
+// operating system.
 func (e *Error) Is(target error) bool {
 	if status, ok := target.(Status); ok && status == e.Status {
 		return true
@@ -139,8 +140,7 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// Unwrap returns the first cause: the error of a context, or of a function that ran under the lock. It
-// returns nil if there is none.
+// Unwrap returns the first of the causes that [Error.Is] describes, or nil if there is none.
 func (e *Error) Unwrap() error {
 	if len(e.causes) == 0 {
 		return nil

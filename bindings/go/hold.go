@@ -12,8 +12,8 @@ import (
 )
 
 // Hold is one grant of a lock, a lock set or a semaphore. Its methods concern only this grant, even after the same
-// Mutex was acquired again. The methods of [Mutex] cannot promise that, so use a Hold with [WithFencing] and
-// [WithHoldAtMost]. All goroutines can use the same Hold.
+// Mutex was acquired again. The methods of [Mutex] cannot promise that, so use a Hold if the Mutex has the option
+// [WithFencing] or [WithHoldAtMost]. All goroutines can use the same Hold.
 //
 // Release a Hold even after its lock was lost. Until the release, its Mutex is in use: the next acquire waits, or is
 // refused. Only the time limit of [WithHoldAtMost] makes the Mutex available again without a release.
@@ -86,8 +86,9 @@ func (m *Mutex) tryAcquire(ctx context.Context, mode C.pl_mode) (*Hold, error) {
 type holdKey struct{}
 
 // HoldOf returns the Hold under which a function runs. Pass the context that the function got, or one derived from it.
-// This works for the functions of every WithLock, of WithRLock, WithPermit and WithPermits, and of [Mutex.Campaign]. If
-// such calls are nested, HoldOf returns the innermost Hold. It returns nil for any other context.
+// This works for a function that was passed to [Mutex.WithLock], [Client.WithLock], WithRLock, WithPermit, WithPermits
+// or [Mutex.Campaign]. If such calls are nested, HoldOf returns the innermost Hold. It returns nil for any other
+// context.
 func HoldOf(ctx context.Context) *Hold {
 	hold, _ := ctx.Value(holdKey{}).(*Hold)
 	return hold
@@ -101,7 +102,7 @@ func (h *Hold) addTo(ctx context.Context) context.Context {
 
 // Release releases this grant, as [Mutex.Unlock] does. After a loss it fails with [ErrLost]. A second call fails too,
 // and releases nothing. If you call Release inside [Mutex.WithLock], the release at the end of WithLock is such a
-// second call, and WithLock returns [ErrNotHeld].
+// second call. So WithLock then fails, with [ErrNotHeld] unless the lock was lost or the Mutex closed.
 func (h *Hold) Release() error { return h.release(false) }
 
 // ReleaseUnused releases this grant and removes its period of [WithHoldAtLeast], as [Mutex.UnlockUnused] does. The
@@ -119,8 +120,8 @@ func (h *Hold) release(unused bool) error {
 }
 
 // Lost returns a channel that is closed when this grant is lost, or when its Mutex is closed during the grant. A
-// release does not close the channel. Keep a reference to the Hold while you wait, or the garbage collector may close
-// its [Mutex].
+// successful release does not close the channel. Keep a reference to the Hold while you wait, or the garbage collector
+// may close its [Mutex].
 func (h *Hold) Lost() <-chan struct{} {
 	c := h.mutex.core
 	c.mu.Lock()
@@ -144,12 +145,12 @@ func (h *Hold) Verify(ctx context.Context) error {
 }
 
 // FencingToken returns the token of this grant. It fails with [ErrNotHeld] after a loss or a release, for a reader, and
-// without [WithFencing]. It fails with [ErrClosed] after Close. A semaphore has separate tokens for each slot, and the
-// result is that of the lowest slot in [Hold.Slots].
+// without [WithFencing]. It fails with [ErrClosed] after Close, and after the release of a semaphore's Hold. A
+// semaphore has separate tokens for each slot, and the result is that of the lowest slot in [Hold.Slots].
 //
-// Every exclusive grant gets a higher token than all grants before it, also those of other processes and
-// languages. A resource can remember the highest token that it has seen, and refuse lower ones. Then a holder
-// that acts late does no harm.
+// Every exclusive grant gets a higher token than all grants before it, also those of other processes and languages,
+// unless the server loses its counter: see [WithFencingClock]. A resource can remember the highest token that it has
+// seen, and refuse lower ones. Then a holder that acts late does no harm.
 func (h *Hold) FencingToken() (uint64, error) {
 	defer runtime.KeepAlive(h.mutex)
 	return h.mutex.core.token(h.held, nil)
@@ -165,9 +166,9 @@ func (h *Hold) FencingTokenOf(name string) (uint64, error) {
 // or a lock set.
 func (h *Hold) Slots() []int { return cloneSlice(h.slots) }
 
-// token returns the fencing token of the grant own. If own is nil, it returns the token of the present grant, unless
-// the calling goroutine still has to unlock an expired one. name selects one lock of a lock set, or is nil. No acquire
-// can begin while token holds mu, so the library cannot return the token of a later grant.
+// token returns the fencing token of the grant own, or of the present grant if own is nil. It fails with ErrNotHeld if
+// endedHolding finds that the call refers to an earlier grant. name selects one lock of a lock set, or is nil. No
+// acquire can begin while token holds mu, so the library cannot return the token of a later grant.
 func (c *mutexCore) token(own *holding, name *string) (uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,9 +193,10 @@ func (c *mutexCore) token(own *holding, name *string) (uint64, error) {
 	return uint64(token), err
 }
 
-// endedHolding checks whether a call refers to a grant that has ended. It returns the record of that grant, or nil if
-// the call refers to the present one. A method of Hold passes its grant as own. A method of Mutex passes nil, and the
-// calling goroutine then decides which grant is meant. The caller holds mu.
+// endedHolding returns the record of the earlier grant to which a call refers, or nil if the call refers to the present
+// grant. A method of Hold passes its grant as own. A method of Mutex passes nil. Such a call refers to an earlier grant
+// if the calling goroutine still has to unlock one that has expired under WithHoldAtMost: see overtakenCaller. The
+// caller holds mu.
 func (c *mutexCore) endedHolding(own *holding) *holding {
 	switch own {
 	case nil:

@@ -28,8 +28,8 @@ const (
 	StateWaiting State = C.PL_STATE_WAITING
 	// StateHeld means that the client holds the lock.
 	StateHeld State = C.PL_STATE_HELD
-	// StateLeaving means that the client has given up the lock or its wait. It still answers a query that reached it
-	// before it left.
+	// StateLeaving means that the client has released the lock or stopped waiting. It is still listed because the query
+	// reached it before it had left.
 	StateLeaving State = C.PL_STATE_LEAVING
 )
 
@@ -60,7 +60,8 @@ type Holder struct {
 	// for that holder until it reconnects, or until the reservation expires. [Client.Holders] and [Client.Permits] also
 	// set Away whenever PeriodOnly is true.
 	Away bool
-	// Slot is the number of the semaphore's permit that a holder in [Permits] has. It is -1 everywhere else.
+	// Slot is the number of the permit that the member holds, if the member is one of the Holders in a result of
+	// [Client.Permits]. Otherwise Slot is -1.
 	Slot int
 	// PeriodEnds is when the member's period of [WithHoldAtLeast] ends, by the server's clock; zero if the member has
 	// no period.
