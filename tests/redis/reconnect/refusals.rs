@@ -1,5 +1,7 @@
 //! Servers that refuse reservations, and what the doctor says of them.
 
+use std::time::Instant;
+
 use portalock::{Finding, Mode, Severity, Status, Wait};
 
 use super::{has_returned, held, keys, reset, settled};
@@ -147,6 +149,23 @@ fn a_removal_that_is_refused_is_repeated() {
     assert_eq!(keys(&server), ["job-lock-hold"]);
     server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
     assert!(wait_until(LONG, || keys(&server).is_empty()));
+}
+
+#[test]
+fn a_removal_that_keeps_failing_backs_off() {
+    needs!(ScriptsAwaitReplicas);
+    let server = settled();
+    let proxy = Proxy::before(server.port());
+    let mut patient = options();
+    patient.grace(LONG * 3).unwrap();
+    let holder = client(&proxy.url()).lock("job", patient).unwrap();
+    holder.try_acquire().unwrap();
+    server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    holder.release_wait(LONG).unwrap();
+    // Each try opens a connection. With the first pause of 50 ms throughout, these would take 0.6 s.
+    let (begun, before) = (Instant::now(), proxy.connections());
+    assert!(wait_until(LONG, || proxy.connections() >= before + 12));
+    assert!(begun.elapsed() > ms(1_200), "{:?}", begun.elapsed());
 }
 
 #[test]
