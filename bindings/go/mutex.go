@@ -97,9 +97,9 @@ func (m *Mutex) UnlockUnused() error {
 	return m.core.unlock(releaseCall{unused: true})
 }
 
-// Lost returns a channel that is closed when the held lock is lost, or when the Mutex is closed. Unlock does not close
-// it. Each time the lock is held there is a new channel, so call Lost after Lock. Between a loss and the Unlock, Lost
-// returns the closed channel. At other times it returns nil if the lock is not held.
+// Lost returns a channel that is closed when the held lock is lost, or when the Mutex is closed. Unlock closes it only
+// if it finds a loss. Each time the lock is held there is a new channel, so call Lost after Lock. Between a loss and
+// the Unlock, Lost returns the closed channel. At other times it returns nil if the lock is not held.
 func (m *Mutex) Lost() <-chan struct{} {
 	defer runtime.KeepAlive(m)
 	m.core.mu.Lock()

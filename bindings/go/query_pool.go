@@ -102,7 +102,8 @@ func (p *queryPool) run(
 		// Do not store the result of a cancelled call. It would replace a result that waiting queries can use.
 		return result
 	}
-	// Check the elapsed time too. An unknown host also gives ErrUnreachable, but at once, and that is not a timeout.
+	// isSilence accepts ErrUnreachable, which can mean that connecting has timed out. But an unknown host gives the same
+	// error at once. So the call counts as timed out only if it has used at least half of its time.
 	result.timedOut = isSilence(result.err) && time.Since(result.begun) >= result.timeout/2
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -140,9 +140,9 @@ module Portalock
 
     private
 
-    # Returns whether +retry_job+ was called with these options to resume an ActiveJob::Continuation. Such a job also
-    # resumes after an ordinary error if it has made progress. It then calls +retry_job+ under its lock, and passes its
-    # +resume_options+.
+    # Returns whether +retry_job+ was called to resume an ActiveJob::Continuation. Rails resumes such a job after an
+    # interruption, and also after any other error if the job has made progress. In that second case only the options
+    # show that the job resumes: Rails passes the job's +resume_options+, while the job still holds its lock.
     def resumes_with?(options) = @job.respond_to?(:resume_options) && @job.resume_options == options
 
     # Compares the name of the adapter's class, because a reference to the constant would load the adapter's gem.

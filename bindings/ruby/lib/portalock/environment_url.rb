@@ -2,8 +2,8 @@
 
 module Portalock
   # Chooses between PORTALOCK_URL and REDIS_URL in a process that <tt>portalock run</tt> has started. That command sets
-  # PORTALOCK_URL for its child, without the password. PORTALOCK_URL takes precedence over REDIS_URL. So the child could
-  # lack the password, or use another server than the application's other processes, which go by REDIS_URL.
+  # PORTALOCK_URL for its child, by default without the password. PORTALOCK_URL takes precedence over REDIS_URL. So the
+  # child could lack the password, or use another server than the application's other processes, which go by REDIS_URL.
   # @api private
   module EnvironmentUrl
     # The URL parameters that <tt>portalock run</tt> removes because they contain passwords, as in

@@ -2,7 +2,8 @@
 
 module Portalock
   # Exactly one grant of a {Lock}. {Lock#synchronize} yields it with +hold: true+, and {Lock#hold} returns it. Any
-  # thread can use it, and it neither sees nor ends a later hold of the same lock object.
+  # thread can use it, but only a block's own thread can release the hold of that block. It neither sees nor ends a
+  # later hold of the same lock object.
   class Hold
     # @return [Lock]
     attr_reader :lock

@@ -45,7 +45,8 @@ module Portalock
 
       private
 
-      # The C library checks the length too, but only after all names are copied, which takes long for many huge names.
+      # Checks the length here, although the C library does so too. Otherwise {set} would first copy all names into C
+      # memory, which takes long for many huge names.
       def name_in_set(name)
         name = Arguments.text(name, "a name")
         raise Invalid, "the lock name is longer than #{MAX_NAME_BYTES} bytes" if name.bytesize > MAX_NAME_BYTES

@@ -65,7 +65,7 @@ module Portalock
     # @raise [Error] the server, a holder or a waiter does not answer
     def probe(client, seconds) = Holder.of_places(client.pointer, name, to, seconds)
 
-    # @return [Array<Holder>] like {#probe}, but empty if the server, a holder or a waiter does not answer
+    # @return [Array<Holder>] like {#probe}, but empty after any {Error}, such as a server that does not answer
     def holders(client)
       probe(client, 1)
     rescue Error
