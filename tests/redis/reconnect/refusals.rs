@@ -162,10 +162,13 @@ fn a_removal_that_keeps_failing_backs_off() {
     holder.try_acquire().unwrap();
     server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     holder.release_wait(LONG).unwrap();
-    // Each try opens a connection. With the first pause of 50 ms throughout, these would take 0.6 s.
-    let (begun, before) = (Instant::now(), proxy.connections());
-    assert!(wait_until(LONG, || proxy.connections() >= before + 12));
-    assert!(begun.elapsed() > ms(1_200), "{:?}", begun.elapsed());
+    // Each try opens a connection. The first two seconds have at most 41 tries, so the next 8 take longer than 1.5 s.
+    let before = proxy.connections();
+    let reach = |tries| assert!(wait_until(LONG, || proxy.connections() >= before + tries));
+    reach(41);
+    let (begun, so_far) = (Instant::now(), proxy.connections() - before);
+    reach(so_far + 8);
+    assert!(begun.elapsed() > ms(1_500), "{:?}", begun.elapsed());
 }
 
 #[test]
