@@ -112,7 +112,7 @@ impl Connection {
         Ok(ReplyReader::Caller(self.clone()))
     }
 
-    /// Lets the session carry out a call, and decides how soon the server's replies to it are read.
+    /// Lets the session carry out an operation, and decides how soon the server's replies to it are read.
     pub(crate) fn apply(&self, names: &Names, attempt: AttemptId, op: SessionOp) -> OpResult {
         if let SessionOp::Release(_) | SessionOp::Leave = op {
             return self.release(names, attempt, op);

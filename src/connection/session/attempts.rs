@@ -137,7 +137,7 @@ impl<T: Transport> Session<T> {
         Ok(())
     }
 
-    /// Carries out a call for an attempt. Both the real connection and the simulator use this function.
+    /// Carries out an operation for an attempt. Both the real connection and the simulator use this function.
     pub(crate) fn apply(
         &mut self,
         names: &Names,

@@ -7,7 +7,7 @@
 //! This folder may use `protocol`, and all of `redis` but `memory`. It starts no thread, locks no mutex and reads
 //! no clock. What it needs of its lock objects it asks their [`RequestListener`].
 //!
-//! Start with `Session::process` in [`session`]: it writes, reads, and runs the timers. The calls of the locks are
+//! Start with `Session::process` in [`session`]: it writes, reads, and runs the timers. The operations of the locks are
 //! in [`attempts`].
 
 mod attempts;

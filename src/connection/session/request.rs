@@ -23,7 +23,7 @@ const UNCONFIRMED: &str = "the server has not renewed the reservation within the
 const TAKEN: &str = "another client has taken the lock";
 const GONE: &str = "the reservation is gone: it has expired, or its key was removed or evicted";
 
-/// One acquire on a connection: its hold, and the observer that gets its events.
+/// One acquire on a connection: its hold, and the listener that gets its events.
 pub(crate) struct Request {
     pub(super) listener: Arc<dyn RequestListener>,
     attempt: AttemptId,
@@ -40,7 +40,7 @@ pub(crate) struct Request {
     listing: Option<Box<BlockingEntries>>,
 }
 
-/// The observers of requests that have ended. The caller drops them when it holds no mutex that they may need.
+/// The listeners of requests that have ended. The caller drops them when it holds no mutex that they may need.
 #[derive(Default)]
 pub(crate) struct Ended(Vec<Arc<dyn RequestListener>>);
 

@@ -321,14 +321,14 @@ impl Contender {
     /// Returns when the waiter's place in the queue allows it to scan. The first waiter scans at once, and each later one waits
     /// another `unavailable` for the scans of those ahead. But a waiter with a seat scans at once if its acquire may end before
     /// that delay does, because the waiters ahead may be about to give up, too.
-    fn turn_in_queue(&self, waiting: &Waiting) -> Duration {
+    fn turn_in_queue(&self, waiting: &Waiting) -> Time {
         let ahead = self.place() - 1;
         let delay = self.timing.unavailable.saturating_mul(ahead);
         let hurries = ahead / WIDENING < self.timing.seats()
             && self.expected_time(waiting) < delay
             && !self.is_mutant(Mutant::ScanOnlyInTurn);
         let turn = waiting.asked_since.saturating_add(delay);
-        if hurries || self.line.is_visiting() { Duration::ZERO } else { turn }
+        if hurries || self.line.is_visiting() { Time::ZERO } else { turn }
     }
 
     fn is_later_reader(&self, waiting: &Waiting) -> bool {
