@@ -181,6 +181,14 @@ impl Request {
         self.reserved.as_ref()?.pause_ends
     }
 
+    /// Takes over what the request before this one on the same membership knows of a new master's pause. Otherwise a try that
+    /// queues behind this request would not hear of the pause, and would end as "locked" although nobody holds the lock.
+    pub(super) fn inherit_pause(&mut self, before: &Self) {
+        if let Some(reserved) = &mut self.reserved {
+            reserved.pause_ends = reserved.pause_ends.max(before.pause_ends());
+        }
+    }
+
     /// Sets whether the first claim waits for the reply to the join, and returns the earlier value.
     pub(super) fn put_off_claim(&mut self, yes: bool) -> bool {
         self.reserved

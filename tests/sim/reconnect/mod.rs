@@ -80,6 +80,12 @@ fn periods_keep_their_promises() {
     assert!(jobs > 5 * seeds && unused > 2 * seeds, "{jobs} jobs, {unused} unused periods");
 }
 
+/// In this seed an heir takes over a membership during a new master's pause, and a try then queues behind the heir.
+#[test]
+fn a_try_behind_an_heir_is_not_refused_in_a_pause() {
+    must_hold(Plan::varied, 435, |seed| seed == 435);
+}
+
 #[test]
 fn a_hold_ends_at_its_time_limit_and_has_its_grace() {
     let seeds = share_of(SEEDS);
