@@ -107,6 +107,13 @@ fn a_visitor_keeps_its_place() {
     }
 }
 
+/// In this seed a waiter finds a line that is too long for its timeout. Then a fifth of the line gives up.
+#[test]
+fn a_waiter_stays_in_a_line_that_has_shrunk() {
+    let (overtaken, _) = run(909, &[], None);
+    assert!(overtaken <= ARRIVAL, "overtaken by {overtaken:.1} round trips");
+}
+
 #[test]
 #[ignore = "long: ./dev soak sim"]
 fn soak_finds_no_line_out_of_order_and_no_idle_lock() {
