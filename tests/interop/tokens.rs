@@ -35,6 +35,8 @@ fn tokens_rise_while_both_libraries_wait_in_turn() {
         Worker::spawn_with(&server.tcp_url(), NAME, &["fencing=1"]),
         Version::V4_5_0.spawn(&server, NAME),
     ];
+    // Each waiter is a member only for a moment, and then backs off. So count their joins.
+    let subscriptions = || server.command_counts()["subscribe"];
     let mut last = 0;
     workers[0].expect("x 20000", "got x");
     for round in 0..8 {
@@ -42,8 +44,9 @@ fn tokens_rise_while_both_libraries_wait_in_turn() {
         let drawn = workers[holder].token();
         assert!(drawn > last, "{drawn} after {last}");
         last = drawn;
+        let before = subscriptions();
         workers[waiter].tell("x 20000");
-        assert!(wait_until(LONG, || server.members(NAME) == 2), "round {round}: nobody waits");
+        assert!(wait_until(LONG, || subscriptions() > before), "round {round}: nobody asks");
         assert!(workers[waiter].is_silent(ms(400)), "round {round}: both hold");
         workers[holder].expect("r", "released");
         workers[waiter].await_line("got x", LONG * 2);

@@ -58,8 +58,10 @@ fn a_waiter_times_out_although_the_server_stops() {
             let status = status(waiter.acquire(wait(SPAN)));
             (status, begun.elapsed())
         });
+        // The server would also count a first join that the client drops to fall back to RESP2.
+        let has_joined = || census(&server.url(), "jobs") == (1, 1);
         // On a busy machine the timeout can be over before this thread sees the waiter.
-        assert!(wait_until(LONG, || server.members("jobs") == 2 || waiting.is_finished()));
+        assert!(wait_until(LONG, || has_joined() || waiting.is_finished()));
         server.await_answers("jobs");
         server.stop();
         let outcome = waiting.join();

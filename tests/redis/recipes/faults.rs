@@ -10,7 +10,6 @@ use portalock::{Mode, Status, Wait};
 use super::held;
 use crate::support::cut_off::{Held, Topology, granted};
 use crate::support::features::{Feature, has};
-use crate::support::meter::Meter;
 use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::recipes::{
     GRACE, allow_recipes, await_leader, candidate, check_all, options, semaphore, set,
@@ -182,27 +181,34 @@ fn a_set_keeps_no_later_lock_while_it_waits_for_a_paused_holder() {
     assert!(wait_until(LONG, || waiter.is_held()));
 }
 
+fn allow_connections(admin: &mut redis::Connection, count: usize) {
+    redis::cmd("CONFIG").arg(("SET", "maxclients", count)).exec(admin).unwrap();
+}
+
+fn rejected_connections(admin: &mut redis::Connection) -> u64 {
+    let stats: redis::InfoDict = redis::cmd("INFO").arg("stats").query(admin).unwrap();
+    stats.get("rejected_connections").unwrap()
+}
+
 #[test]
 fn a_set_that_gets_no_further_connection_lets_go_of_its_locks() {
     let server = Server::with(&[]);
     let (own, mut admin) = (client(&server.url()), server.connection());
     let rival = held(own.lock("a", options("rival")));
     let waiter = set(&client(&server.url()), &["a", "b"]);
-    let mut allow = |connections: usize| {
-        redis::cmd("CONFIG").arg(("SET", "maxclients", connections)).exec(&mut admin).unwrap();
-    };
-    let mut meter = Meter::new(server.connection());
-    // The test has two connections. The rival and the set can each have one member.
-    allow(2 + 2 * server.connections_per_member());
+    // The test has one connection. The rival and the set can each have one member.
+    allow_connections(&mut admin, 1 + 2 * server.connections_per_member());
     let (sender, outcomes) = channel();
     let done = move |outcome: &portalock::Result<()>| drop(sender.send(outcome.clone()));
     waiter.start_acquire(None, Wait::Forever, Some(Box::new(done))).unwrap();
     for _ in 0..5 {
-        assert!(wait_until(LONG, || meter.queue("a").0 == 2), "the set does not wait");
         rival.release().unwrap();
+        let before = rejected_connections(&mut admin);
+        let has_tried = || rejected_connections(&mut admin) > before;
+        assert!(wait_until(LONG, has_tried), "the set asks for no further connection");
         rival.acquire(Wait::For(LONG)).unwrap();
     }
-    allow(100);
+    allow_connections(&mut admin, 100);
     rival.release().unwrap();
     outcomes.recv_timeout(LONG).unwrap().unwrap();
 }

@@ -80,7 +80,8 @@ fn a_waiter_without_its_server_reports_the_cause() {
     holder.acquire(Wait::Default).unwrap();
     let waiter = lone_lock(&server.tcp_url(), "jobs");
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| assert_fails(&waiter, 1_500, Status::Refused, "refused"));
+        // The server has to die before this timeout, also on a busy machine.
+        let waiting = scope.spawn(|| assert_fails(&waiter, 4_000, Status::Refused, "refused"));
         server.await_waiters("jobs", 1);
         server.await_answers("jobs");
         server.kill();
