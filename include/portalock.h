@@ -1770,8 +1770,8 @@ pl_status pl_lock_fencing_token(const struct pl_lock *lock,
 const char *pl_lock_name(const struct pl_lock *lock);
 
 /**
- * Returns the holder id of the acquire that is running or that got the lock. It has 32 hex digits. Every
- * acquire has a new id.
+ * Returns the holder id of the acquire that is running or that got the lock. It has 32 hex digits. On a shared
+ * connection, an acquire can take over the id of an earlier one. Otherwise every acquire has a new id.
  *
  * @param lock    the lock
  * @param buffer  receives the id and a NUL

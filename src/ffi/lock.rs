@@ -386,8 +386,8 @@ pub extern "C" fn pl_lock_name(lock: *const pl_lock) -> *const c_char {
     shield(none, || with(lock, |handle| name(handle)).unwrap_or(none))
 }
 
-/// Returns the holder id of the acquire that is running or that got the lock. It has 32 hex digits. Every
-/// acquire has a new id.
+/// Returns the holder id of the acquire that is running or that got the lock. It has 32 hex digits. On a shared
+/// connection, an acquire can take over the id of an earlier one. Otherwise every acquire has a new id.
 ///
 /// @param lock    the lock
 /// @param buffer  receives the id and a NUL

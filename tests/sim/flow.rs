@@ -107,9 +107,9 @@ fn a_visitor_keeps_its_place() {
     }
 }
 
-/// In this seed a waiter finds a line that is too long for its timeout. Then a fifth of the line gives up.
+/// In this seed a waiter finds a line that is a little too long for its timeout.
 #[test]
-fn a_waiter_stays_in_a_line_that_has_shrunk() {
+fn a_line_that_is_barely_hopeless_keeps_its_order() {
     let (overtaken, _) = run(909, &[], None);
     assert!(overtaken <= ARRIVAL, "overtaken by {overtaken:.1} round trips");
 }

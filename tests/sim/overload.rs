@@ -237,3 +237,40 @@ fn nobody_leaves_a_line_that_has_emptied() {
         assert!(has_patient_waiter_got_it(&world), "seed {seed}");
     }
 }
+
+/// A request has 4 s, and finds 80 waiters with quick holds, which wait for `patience`. Its own round trips take 100 ms until
+/// `slow_until`, so it takes the line for hopeless. `later` waiters come after it, and the holder releases in the last quarter of
+/// its time. Tells whether it is served.
+fn slow_waiter_is_served(seed: u64, patience: Wait, slow_until: Moment, later: u64) -> bool {
+    let near = Flood { round_trip: MS, ..FAR };
+    let slow =
+        Role { waits: [Wait::For(span(4 * SECOND)); 2], ..member(near.hosts, 0, SECOND, MS) };
+    let mut actors = vec![member(0, 0, 0, 4_100 * MS), slow];
+    let earlier = |n: u64| Role { waits: [patience; 2], ..member(1, 0, (300 + 5 * n) * MS, 0) };
+    actors.extend((0..80).map(earlier));
+    actors.extend((0..later).map(|n| member(2, 0, (2_000 + 5 * n) * MS, 0)));
+    let mut world = near.world(seed, actors, 3 * SECOND);
+    world.hosts[near.hosts].crawls = Some([50 * MS; 2]);
+    world.run_until(slow_until, has_patient_waiter_got_it);
+    world.hosts[near.hosts].crawls = None;
+    world.run_until(6 * SECOND, has_patient_waiter_got_it);
+    has_patient_waiter_got_it(&world)
+}
+
+#[test]
+fn a_far_waiter_stays_in_a_line_of_near_ones() {
+    for seed in 1..=share_of(8) {
+        for later in [0, 80] {
+            let is_served = slow_waiter_is_served(seed, Wait::Forever, 6 * SECOND, later);
+            assert!(is_served, "seed {seed}, {later} later waiters");
+        }
+    }
+}
+
+#[test]
+fn a_slow_first_reply_does_not_make_a_line_hopeless() {
+    let patience = Wait::For(span(2_500 * MS));
+    for seed in 1..=share_of(8) {
+        assert!(slow_waiter_is_served(seed, patience, 2 * SECOND, 80), "seed {seed}");
+    }
+}

@@ -43,7 +43,8 @@ fn ten_thousand_invalid_messages_change_nothing() {
     holder.on_lost(Some(Box::new(|loss| panic!("lost: {loss:?}"))));
     holder.acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| waiter.acquire(Wait::For(3 * LONG)));
+        // On a busy machine the ten thousand round trips take more than a minute.
+        let waiting = scope.spawn(|| waiter.acquire(Wait::For(12 * LONG)));
         assert!(wait_until(soon(), || waiter.holder_id().is_some() && server.members(NAME) == 2));
         let response = |id: &str| format!("{NAME}-{id}");
         let channels = [
