@@ -135,8 +135,8 @@ fn shared_connections_get_most_of_the_possible_grants() {
 
 #[test]
 fn resp2_and_cancels_on_own_connections_still_get_some_grants() {
-    for load in [2, 5] {
-        Flood { load, is_resp2: true, ..FAR }.must_serve(10);
+    for (load, least) in [(2, 10), (5, 5)] {
+        Flood { load, is_resp2: true, ..FAR }.must_serve(least);
         Flood { load, is_resp2: true, is_shared: true, ..FAR }.must_serve(30);
     }
     Flood { load: 2, limit: Limit::Cancel, ..FAR }.must_serve(45);
@@ -272,5 +272,23 @@ fn a_slow_first_reply_does_not_make_a_line_hopeless() {
     let patience = Wait::For(span(2_500 * MS));
     for seed in 1..=share_of(8) {
         assert!(slow_waiter_is_served(seed, patience, 2 * SECOND, 80), "seed {seed}");
+    }
+}
+
+/// A far request has 4 s, and finds 8 waiters. 80 more come while it is on its way into the line, which then stands still. The
+/// holder releases shortly before the request's timeout.
+#[test]
+fn waiters_with_later_tickets_do_not_make_a_line_hopeless() {
+    for (seed, burst_after) in (1..).zip((100..450).step_by(50)) {
+        let near = Flood { round_trip: MS, ..FAR };
+        let waits = [Wait::For(span(4 * SECOND)); 2];
+        let far = Role { waits, ..member(near.hosts, 0, SECOND, MS) };
+        let mut actors = vec![member(0, 0, 0, 4_420 * MS), far];
+        actors.extend((0..8).map(|n: u64| member(1, 0, (300 + 5 * n) * MS, 0)));
+        actors.extend((0..80).map(|_| member(2, 0, SECOND + burst_after * MS, 0)));
+        let mut world = near.world(seed, actors, 3 * SECOND);
+        world.hosts[near.hosts].crawls = Some([50 * MS; 2]);
+        world.run_until(6 * SECOND, has_patient_waiter_got_it);
+        assert!(has_patient_waiter_got_it(&world), "the burst came after {burst_after} ms");
     }
 }

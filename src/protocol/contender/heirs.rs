@@ -10,7 +10,7 @@ use std::hash::{Hash, Hasher};
 
 use super::inheritance::{Arrived, Heir};
 use super::io::{Output, Phase};
-use super::line::BUSY_HOST;
+use super::outlook::BUSY_HOST;
 use super::stage::Rejoin;
 use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Time};
 

@@ -263,6 +263,23 @@ fn a_wrong_count_does_not_move_a_waiter_ahead() {
     assert_eq!(*out, [902, 892].map(|ahead| Output::Queued { ahead }));
 }
 
+#[test]
+fn a_waiter_that_asks_for_its_position_still_calls_if_no_seat_is_taken() {
+    let gives_up_at = Some(ms(3_000));
+    let waiter = Waiter { unavailable: ms(1_000), gives_up_at, hand_over_trips: 1, jitter: 32_768 };
+    let (mut line, out) = (Line::new(4), &mut VecDeque::new());
+    line.ticket = Some(OWN);
+    line.enter(ms(0), waiter, out);
+    let long = Front { length: Some(70), seated: 4, members: 4, called: None };
+    line.on_reply(ms(60), Some(long), out);
+    out.clear();
+    line.on_timer(ms(60), Timer::Look, out);
+    assert!(matches!(out.pop_front(), Some(Output::Call(Call { count: 0, .. }))));
+    let called = Some(Called { head: OWN, first: OWN, last: OWN });
+    line.on_reply(ms(120), Some(Front { length: Some(1), seated: 0, members: 0, called }), out);
+    assert_eq!(*out, [calls(1)]);
+}
+
 /// An acquire can time out only after it has been told its place in the queue. With a short timeout, a waiter in a short line is
 /// told that place when a member answers its liveness check. If nobody answers, it has to join the lock channel.
 #[test]
