@@ -252,8 +252,7 @@ class TroubleTest < PortalockTest
     end
   end
 
-  # The first acquire needs descriptors for events, for the keep-alive thread and for a connection. How many are missing
-  # depends on what the garbage collector closes meanwhile.
+  # The first acquire needs descriptors for events, for the keep-alive thread and for a connection.
   def test_the_limit_of_open_files_is_named_in_the_error
     url = server.url
     acquire = -> { Portalock::Client.new(url).lock(lock_name).acquire(timeout: 0.05) }
@@ -267,6 +266,7 @@ class TroubleTest < PortalockTest
 
   # The error with only this many more open files permitted, and the limit.
   def starved(more)
+    GC.disable # It would close the descriptors of earlier tests, and the acquire would get those.
     soft, hard = Process.getrlimit(:NOFILE)
     limit = File.open(File::NULL, &:fileno) + more
     Process.setrlimit(:NOFILE, limit, hard)
@@ -276,5 +276,6 @@ class TroubleTest < PortalockTest
     [e, limit]
   ensure
     Process.setrlimit(:NOFILE, soft, hard)
+    GC.enable
   end
 end
