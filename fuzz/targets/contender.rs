@@ -174,7 +174,8 @@ fn of_the_line(u: &mut Unstructured) -> Result<Input> {
             let (head, last) = (ticket(u)?, ticket(u)?);
             let called = some_ticket(u)?.map(|first| Called { head, first, last });
             let length = (length < 1 << 22).then_some(length);
-            Input::Called(Some(Front { length, seated, members, called }))
+            let ahead = if u.arbitrary()? { Some(count(u)? as u32) } else { None };
+            Input::Called(Some(Front { length, seated, members, called, ahead }))
         }
     })
 }

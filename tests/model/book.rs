@@ -477,6 +477,7 @@ impl<'a> Book<'a> {
                     seated: message.n.into(),
                     members: 1,
                     called,
+                    ahead: None,
                 }))
             }
             Kind::Ping if who == me => self.ping(me, contender.reply_to(number), message),
