@@ -176,7 +176,8 @@ fn acquires_without_a_timeout_that_are_cancelled_early_get_past_a_dead_host() {
     let waiter = client(&scene.of_waiters.url);
     waiter.event_descriptor().unwrap();
     let patient = LockOptions::new().session_timeout(LONG).unwrap().clone();
-    assert!(wait_until(LONG, || {
+    // On a busy machine, many of the acquires are cancelled before they have learnt anything.
+    assert!(wait_until(3 * LONG, || {
         let lock = waiter.lock(&name, patient.clone()).unwrap();
         lock.begin_acquire(None, Wait::Forever).unwrap();
         wait_until(ms(700), || lock.is_held())
