@@ -10,19 +10,11 @@ use crate::support::tls::{self, Authority};
 use crate::support::wait_until;
 use crate::{LONG, client, lock, wait, watch};
 
-fn forbid_failovers(cluster: &Cluster, yes_or_no: &str) {
-    for node in &cluster.nodes {
-        node.run::<()>(&["CONFIG", "SET", "cluster-replica-no-failover", yes_or_no]);
-    }
-}
-
 #[test]
 fn locks_work_in_a_cluster_over_tls() {
     needs!(ShardedPubsub, Tls);
     let authority = Authority::new();
     let mut cluster = Cluster::secure(&authority);
-    // On a busy machine, the handshakes can stall a master for longer than the other nodes wait for it.
-    forbid_failovers(&cluster, "yes");
     let trusting = |authority: &Authority, seeds: &[usize]| {
         let mut options = ClientOptions::new();
         options.tls_ca_file(authority.ca());
@@ -56,7 +48,6 @@ fn locks_work_in_a_cluster_over_tls() {
     assert_eq!((cluster.members(1, &name), cluster.members(2, &name)), (0, 1));
 
     // A master dies, and its replica takes over.
-    forbid_failovers(&cluster, "no");
     let name = cluster.name_at(0, "killed");
     let [holder, waiter] = [lock(&one, &name), lock(&two, &name)];
     let losses = watch(&holder);

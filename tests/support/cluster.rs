@@ -86,6 +86,9 @@ impl Cluster {
             cluster.nodes[at + 3].run::<String>(&["CLUSTER", "REPLICATE", &id]);
         }
         cluster.await_health();
+        for node in &cluster.nodes {
+            node.run::<()>(&["CONFIG", "SET", "cluster-replica-no-failover", "no"]);
+        }
         cluster
     }
 
@@ -115,7 +118,8 @@ impl Cluster {
     fn sees_all(&self, node: &Server) -> bool {
         let nodes: String = node.run(&["CLUSTER", "NODES"]);
         let replicas = nodes.lines().filter(|line| line.contains("slave ")).count();
-        replicas == 3 && !nodes.contains("fail") && !nodes.contains("handshake")
+        let is_troubled = |word| ["fail", "fail?", "handshake"].contains(&word);
+        replicas == 3 && !nodes.split([' ', ',']).any(is_troubled)
     }
 
     /// Returns the id of a node.
@@ -233,6 +237,9 @@ fn node(before: &[&str], settings: &[(&str, &str)]) -> Server {
         ("cluster-port", bus.as_str()),
         ("cluster-node-timeout", timeout.as_str()),
         ("cluster-replica-validity-factor", "0"),
+        // While the nodes meet, a busy machine can make them take a master for dead. Its new replica would then replace it, and the
+        // tests would look for its slots at the wrong node. `Cluster::of` allows failovers once the cluster is healthy.
+        ("cluster-replica-no-failover", "yes"),
         ("repl-diskless-sync-delay", "0"),
         ("repl-ping-replica-period", "1"),
     ];
