@@ -2409,6 +2409,21 @@ pl_status pl_lock_options_set_fail_when_locked(struct pl_lock_options *options,
                                                struct pl_error **error);
 
 /**
+ * Sets whether an acquire gives up its place shortly before its timeout, if the queue is too long for it.
+ *
+ * An overloaded lock then serves many more requests, but an acquire can miss a grant at the very end of its time. It
+ * still returns at its timeout.
+ *
+ * @param options  the options
+ * @param yes      the default is `false`
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_leave_early(struct pl_lock_options *options,
+                                          bool yes,
+                                          struct pl_error **error);
+
+/**
  * Sets a text that is shown to people who ask who holds the lock.
  *
  * @param options  the options

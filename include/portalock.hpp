@@ -888,6 +888,15 @@ public:
         return *this;
     }
 
+    /// Sets whether an acquire gives up its place shortly before its timeout, if the queue is too long for it. The
+    /// default is no. An overloaded lock then serves many more requests, but an acquire can miss a grant at the very
+    /// end of its time. It still returns at its timeout.
+    [[PORTALOCK_ABI]] lock_options &leave_early(bool yes = true) noexcept
+    {
+        set(pl_lock_options_set_leave_early, yes);
+        return *this;
+    }
+
     /// Sets a text that is shown to people who ask who holds the lock: at most 256 bytes of UTF-8.
     [[PORTALOCK_ABI]] lock_options &label(const std::string &text) noexcept
     {

@@ -172,7 +172,7 @@ func TestWrongArgumentsAreRefused(t *testing.T) {
 		}
 	}
 	must(t, named(t, client, "fine", WithCheckInterval(1), WithUnavailableTimeout(time.Second),
-		WithHealthCheckInterval(0), WithoutDisclosure(), WithTimeout(time.Second)).Lock(background))
+		WithHealthCheckInterval(0), WithoutDisclosure(), WithLeaveEarly(), WithTimeout(time.Second)).Lock(background))
 }
 
 func TestGoroutinesCanShareAMutex(t *testing.T) {

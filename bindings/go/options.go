@@ -1,7 +1,18 @@
 package portalock
 
-// #include <portalock.h>
-// #include <stdlib.h>
+/*
+#include <portalock.h>
+#include <stdlib.h>
+
+// The function is declared weak, because C libraries before 0.8.0 lack it. Only WithLeaveEarly needs it.
+__attribute__((weak)) pl_status pl_lock_options_set_leave_early(pl_lock_options *options, bool yes, pl_error **error);
+
+static bool has_leave_early(void) { return pl_lock_options_set_leave_early != NULL; }
+
+static pl_status set_leave_early(pl_lock_options *options, pl_error **error) {
+	return pl_lock_options_set_leave_early(options, true, error);
+}
+*/
 import "C"
 
 import (
@@ -28,7 +39,7 @@ type mutexSettings struct {
 	limit     holdLimit
 
 	failsWhenLocked bool
-	// An option sets refusal to an error if this package refuses a value that the C library would accept.
+	// An option sets refusal to an error if this package refuses it without asking the C library.
 	refusal error
 }
 
@@ -326,6 +337,19 @@ func WithFailWhenLocked() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.failsWhenLocked = true
 		return C.pl_lock_options_set_fail_when_locked(s.raw, true, e)
+	}}
+}
+
+// WithLeaveEarly makes a waiter give up its place shortly before its deadline, if the queue is too long for it. An
+// overloaded lock then serves many more requests, but a call can miss a grant at the very end of its time. It still
+// returns at its deadline. With a C library before 0.8.0, the option fails with [ErrUnsupported].
+func WithLeaveEarly() MutexOption {
+	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		if !C.has_leave_early() {
+			s.refusal = newError(StatusUnsupported, "WithLeaveEarly needs libportalock 0.8.0 or newer")
+			return C.PL_OK
+		}
+		return C.set_leave_early(s.raw, e)
 	}}
 }
 

@@ -89,13 +89,17 @@ fn timing(u: &mut Unstructured) -> Result<Timing> {
         // The stored inputs have a time here that the contender does not need.
         span(u)?;
     }
+    let channel_waiters = *u.choose(&[2, 0, 1, 1000])?;
+    // Both flags come from one byte, so that the stored inputs keep their meaning.
+    let flags: u8 = u.arbitrary()?;
     Ok(Timing {
         count_every,
         ask_again,
         unavailable,
         check_interval,
-        channel_waiters: *u.choose(&[2, 0, 1, 1000])?,
-        non_blocking: u.arbitrary()?,
+        channel_waiters,
+        non_blocking: flags & 1 != 0,
+        leaves_early: flags & 2 != 0,
     })
 }
 
@@ -174,8 +178,7 @@ fn of_the_line(u: &mut Unstructured) -> Result<Input> {
             let (head, last) = (ticket(u)?, ticket(u)?);
             let called = some_ticket(u)?.map(|first| Called { head, first, last });
             let length = (length < 1 << 22).then_some(length);
-            let ahead = if u.arbitrary()? { Some(count(u)? as u32) } else { None };
-            Input::Called(Some(Front { length, seated, members, called, ahead }))
+            Input::Called(Some(Front { length, seated, members, called }))
         }
     })
 }

@@ -224,6 +224,7 @@ pub struct LockOptions {
     pub(crate) unavailable_timeout: Duration,
     pub(crate) check_interval: Duration,
     pub(crate) fail_when_locked: bool,
+    pub(crate) leave_early: bool,
     pub(crate) health_check_interval: Duration,
     /// Whether the program has set `unavailable_timeout` or `health_check_interval`. Such a lock has no session timeout, unless
     /// `session_timeout`, `grace` or `reconnect` is set too.
@@ -260,6 +261,7 @@ impl Default for LockOptions {
             unavailable_timeout: Duration::from_secs(1),
             check_interval: Duration::from_millis(250),
             fail_when_locked: false,
+            leave_early: false,
             health_check_interval: Duration::from_secs(10),
             has_check_times: false,
             session_timeout: None,
@@ -470,6 +472,14 @@ impl LockOptions {
     /// the server.
     pub fn fail_when_locked(&mut self, yes: bool) -> &mut Self {
         self.fail_when_locked = yes;
+        self
+    }
+
+    /// Sets whether an acquire gives up its place shortly before its timeout, if the queue is too long for it. The default is
+    /// no. An overloaded lock then serves many more requests, but an acquire can miss a grant at the very end of its time. It
+    /// still returns at its timeout.
+    pub fn leave_early(&mut self, yes: bool) -> &mut Self {
+        self.leave_early = yes;
         self
     }
 

@@ -639,6 +639,27 @@ pub extern "C" fn pl_lock_options_set_fail_when_locked(
     })
 }
 
+/// Sets whether an acquire gives up its place shortly before its timeout, if the queue is too long for it.
+///
+/// An overloaded lock then serves many more requests, but an acquire can miss a grant at the very end of its time. It
+/// still returns at its timeout.
+///
+/// @param options  the options
+/// @param yes      the default is `false`
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_leave_early(
+    options: *mut pl_lock_options,
+    yes: bool,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| {
+        options.leave_early(yes);
+        Ok(())
+    })
+}
+
 /// Sets a text that is shown to people who ask who holds the lock.
 ///
 /// @param options  the options

@@ -170,8 +170,6 @@ pub enum Cause {
     /// still told [`Come::after`], the id that its own id has to exceed. Otherwise it could overtake this member, because the
     /// call that later brings it to a seat may come from a member that does not know this id.
     Joined,
-    /// The caller only asks how many waiters are before it in the line, for [`Front::ahead`]. Nobody is called.
-    AsksPosition,
     /// Anything else.
     Other,
 }
@@ -231,8 +229,6 @@ pub struct Front {
     pub members: u32,
     /// The waiters that were called.
     pub called: Option<Called>,
-    /// The waiters before the caller in the line, after [`Cause::AsksPosition`]. It is too high if the server has miscounted.
-    pub ahead: Option<u32>,
 }
 
 /// The waiters that a [`Call`] has called.

@@ -337,6 +337,7 @@ static pl_lock *new_lock(uint64_t *dice)
     }
     ANSWERS(PL_OK, pl_lock_options_set_hold_at_least(options, below(dice, 8) ? 0 : 20, &error));
     ANSWERS(PL_OK, pl_lock_options_set_hold_at_most(options, below(dice, 4) ? 0 : 3600000, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_leave_early(options, below(dice, 2), &error));
     ANSWERS(PL_OK, pl_lock_options_set_linger(options, below(dice, 2), &error));
     ANSWERS(PL_OK, pl_lock_options_set_resizable(options, below(dice, 2), &error));
     const unsigned kind = below(dice, 7);

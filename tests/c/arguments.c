@@ -53,6 +53,7 @@ static void options(void)
     ANSWERS(PL_OK, pl_lock_options_set_timeout(lock, PL_WAIT_FOREVER, &error));
     ANSWERS(PL_OK, pl_lock_options_set_timeout(lock, 0, &error));
     ANSWERS(PL_OK, pl_lock_options_set_fail_when_locked(lock, true, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_leave_early(lock, true, &error));
     ANSWERS(PL_OK, pl_lock_options_set_disclose(lock, false, &error));
     ANSWERS(PL_OK, pl_lock_options_set_fencing(lock, true, &error));
 
@@ -71,6 +72,7 @@ static void options(void)
     ANSWERS(PL_OK, pl_client_options_set_tls_server_name(client, "localhost", &error));
     ANSWERS(PL_OK, pl_client_options_set_tls_insecure_no_verification(client, true, &error));
     ANSWERS(PL_OK, pl_client_options_set_tls_ca_file(client, "ca.pem", &error));
+    ANSWERS(PL_INVALID, pl_lock_options_set_leave_early(NULL, true, &error));
     ANSWERS(PL_INVALID, pl_lock_options_set_disclose(NULL, true, &error));
     /* The wrong kind of handle. */
     ANSWERS(PL_INVALID, pl_lock_options_set_disclose((pl_lock_options *)client, true, &error));

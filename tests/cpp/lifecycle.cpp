@@ -170,7 +170,7 @@ static void a_lock_describes_its_holder(const pl::client &client)
 {
     CHECK(client.ping(5s) > 0us);
     pl::lock one(client, "shown", pl::lock_options().fencing().label("the one").check_interval(1ms));
-    pl::lock other(client, "shown", pl::lock_options().fencing().disclose(false));
+    pl::lock other(client, "shown", pl::lock_options().fencing().disclose(false).leave_early());
     CHECK(client.probe_holders("shown", 5s).empty());
     THROWS(not_held, one.fencing_token());
     CHECK(!one.verified_age() && one.name() == "shown" && one.holder_id().empty());

@@ -55,6 +55,7 @@ const TIMING: Timing = Timing {
     check_interval: Time::from_millis(250),
     channel_waiters: 5,
     non_blocking: false,
+    leaves_early: false,
 };
 
 /// Marks the `left` of a member that leaves an entry behind.
@@ -477,7 +478,6 @@ impl<'a> Book<'a> {
                     seated: message.n.into(),
                     members: 1,
                     called,
-                    ahead: None,
                 }))
             }
             Kind::Ping if who == me => self.ping(me, contender.reply_to(number), message),

@@ -36,6 +36,7 @@ fn timing() -> Timing {
         check_interval: ms(250),
         channel_waiters: 2,
         non_blocking: false,
+        leaves_early: false,
     }
 }
 
@@ -66,13 +67,7 @@ fn random_line_input(dice: &mut Dice) -> Input {
         _ => {
             let first = ticket(dice);
             let called = dice.one_in(2).then_some(Called { head: first, first, last: first });
-            let front = Front {
-                length: Some(dice.pick(&[2, 13])),
-                seated: 3,
-                members: 3,
-                called,
-                ahead: None,
-            };
+            let front = Front { length: Some(dice.pick(&[2, 13])), seated: 3, members: 3, called };
             Input::Called((!dice.one_in(4)).then_some(front))
         }
     }

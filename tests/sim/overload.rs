@@ -34,21 +34,26 @@ struct Flood {
     limit: Limit,
     hosts: usize,
     is_shared: bool,
+    leaves_early: bool,
     fencing: bool,
     is_resp2: bool,
     mutant: Option<Mutant>,
 }
 
+/// A flood on own connections, with `leave_early`.
 const FAR: Flood = Flood {
     round_trip: 10 * MS,
     load: 5,
     limit: Limit::Deadline,
     hosts: 4,
     is_shared: false,
+    leaves_early: true,
     fencing: false,
     is_resp2: false,
     mutant: None,
 };
+
+const SHARED: Flood = Flood { is_shared: true, leaves_early: false, ..FAR };
 
 impl Flood {
     /// The least time from one grant to the next. A hand-over takes one round trip, and a fencing token another.
@@ -81,6 +86,7 @@ impl Flood {
             setup.hosts = self.hosts + 1;
             setup.shares = vec![self.is_shared; self.hosts];
             setup.shares.push(false);
+            setup.leaves_early = self.leaves_early;
             setup.is_resp2 = self.is_resp2;
             setup.mutant = self.mutant;
         });
@@ -118,33 +124,41 @@ fn each_load_and_distance(flood: Flood) {
 }
 
 #[test]
-fn own_connections_get_most_of_the_possible_grants() {
+fn own_connections_that_leave_early_get_most_of_the_possible_grants() {
     each_load_and_distance(Flood { limit: Limit::Timeout, ..FAR });
     each_load_and_distance(Flood { limit: Limit::Deadline, ..FAR });
     each_load_and_distance(Flood { fencing: true, ..FAR });
 }
 
 #[test]
-fn shared_connections_get_most_of_the_possible_grants() {
-    let shared = Flood { is_shared: true, ..FAR };
-    for limit in [Limit::Timeout, Limit::Deadline, Limit::Cancel] {
-        each_load_and_distance(Flood { limit, ..shared });
+fn own_connections_near_the_server_need_not_leave_early() {
+    for load in LOADS {
+        Flood { load, round_trip: MS, leaves_early: false, ..FAR }.must_serve(70);
     }
-    each_load_and_distance(Flood { fencing: true, ..shared });
 }
 
 #[test]
-fn resp2_and_cancels_on_own_connections_still_get_some_grants() {
-    for (load, least) in [(2, 10), (5, 5)] {
-        Flood { load, is_resp2: true, ..FAR }.must_serve(least);
-        Flood { load, is_resp2: true, is_shared: true, ..FAR }.must_serve(30);
+fn shared_connections_get_most_of_the_possible_grants() {
+    for limit in [Limit::Timeout, Limit::Deadline, Limit::Cancel] {
+        each_load_and_distance(Flood { limit, ..SHARED });
     }
-    Flood { load: 2, limit: Limit::Cancel, ..FAR }.must_serve(45);
+    each_load_and_distance(Flood { fencing: true, ..SHARED });
+}
+
+#[test]
+fn the_other_floods_still_get_some_grants() {
+    for load in [2, 5] {
+        Flood { load, is_resp2: true, ..FAR }.must_serve(10);
+        Flood { load, is_resp2: true, ..SHARED }.must_serve(30);
+    }
+    for limit in [Limit::Timeout, Limit::Deadline, Limit::Cancel] {
+        Flood { load: 2, limit, leaves_early: false, ..FAR }.must_serve(45);
+    }
 }
 
 #[test]
 fn without_heirs_shared_connections_get_few_grants() {
-    let flood = Flood { load: 10, is_shared: true, mutant: Some(Mutant::NeverInherit), ..FAR };
+    let flood = Flood { load: 10, mutant: Some(Mutant::NeverInherit), ..SHARED };
     assert!(flood.served(1) < 35);
 }
 
@@ -152,7 +166,7 @@ fn without_heirs_shared_connections_get_few_grants() {
 fn each_shared_connection_overtakes_a_patient_waiter_at_most_once() {
     for (hosts, is_shared) in [(2, true), (4, true), (16, true), (4, false)] {
         for (first_hold, seed) in [MS, 1_500 * MS].into_iter().cycle().zip(1..=2 * share_of(4)) {
-            let flood = Flood { hosts, is_shared, ..FAR };
+            let flood = Flood { hosts, is_shared, leaves_early: !is_shared, ..FAR };
             let (comes, end) = (SECOND + seed * 37 * MS, 6 * SECOND);
             let mut actors = vec![member(hosts, 0, 0, first_hold), member(hosts, 0, comes, MS)];
             actors.extend(flood.requests(seed, HELD));
@@ -239,16 +253,21 @@ fn nobody_leaves_a_line_that_has_emptied() {
 }
 
 /// A request has 4 s, and finds 80 waiters with quick holds, which wait for `patience`. Its own round trips take 100 ms until
-/// `slow_until`, so it takes the line for hopeless. `later` waiters come after it, and the holder releases in the last quarter of
-/// its time. Tells whether it is served.
-fn slow_waiter_is_served(seed: u64, patience: Wait, slow_until: Moment, later: u64) -> bool {
-    let near = Flood { round_trip: MS, ..FAR };
+/// `slow_until`, so it takes the line for hopeless. 80 more come after it, and the holder releases in the last quarter of its time.
+/// Tells whether it is served.
+fn slow_waiter_is_served(
+    seed: u64,
+    leaves_early: bool,
+    patience: Wait,
+    slow_until: Moment,
+) -> bool {
+    let near = Flood { round_trip: MS, leaves_early, ..FAR };
     let slow =
         Role { waits: [Wait::For(span(4 * SECOND)); 2], ..member(near.hosts, 0, SECOND, MS) };
     let mut actors = vec![member(0, 0, 0, 4_100 * MS), slow];
     let earlier = |n: u64| Role { waits: [patience; 2], ..member(1, 0, (300 + 5 * n) * MS, 0) };
     actors.extend((0..80).map(earlier));
-    actors.extend((0..later).map(|n| member(2, 0, (2_000 + 5 * n) * MS, 0)));
+    actors.extend((0..80).map(|n| member(2, 0, (2_000 + 5 * n) * MS, 0)));
     let mut world = near.world(seed, actors, 3 * SECOND);
     world.hosts[near.hosts].crawls = Some([50 * MS; 2]);
     world.run_until(slow_until, has_patient_waiter_got_it);
@@ -257,13 +276,12 @@ fn slow_waiter_is_served(seed: u64, patience: Wait, slow_until: Moment, later: u
     has_patient_waiter_got_it(&world)
 }
 
+/// This is why leaving early is an option.
 #[test]
-fn a_far_waiter_stays_in_a_line_of_near_ones() {
+fn a_far_waiter_in_a_line_of_near_ones_is_served_unless_it_leaves_early() {
     for seed in 1..=share_of(8) {
-        for later in [0, 80] {
-            let is_served = slow_waiter_is_served(seed, Wait::Forever, 6 * SECOND, later);
-            assert!(is_served, "seed {seed}, {later} later waiters");
-        }
+        let is_served = |leaves| slow_waiter_is_served(seed, leaves, Wait::Forever, 6 * SECOND);
+        assert!(is_served(false) && !is_served(true), "seed {seed}");
     }
 }
 
@@ -271,24 +289,6 @@ fn a_far_waiter_stays_in_a_line_of_near_ones() {
 fn a_slow_first_reply_does_not_make_a_line_hopeless() {
     let patience = Wait::For(span(2_500 * MS));
     for seed in 1..=share_of(8) {
-        assert!(slow_waiter_is_served(seed, patience, 2 * SECOND, 80), "seed {seed}");
-    }
-}
-
-/// A far request has 4 s, and finds 8 waiters. 80 more come while it is on its way into the line, which then stands still. The
-/// holder releases shortly before the request's timeout.
-#[test]
-fn waiters_with_later_tickets_do_not_make_a_line_hopeless() {
-    for (seed, burst_after) in (1..).zip((100..450).step_by(50)) {
-        let near = Flood { round_trip: MS, ..FAR };
-        let waits = [Wait::For(span(4 * SECOND)); 2];
-        let far = Role { waits, ..member(near.hosts, 0, SECOND, MS) };
-        let mut actors = vec![member(0, 0, 0, 4_420 * MS), far];
-        actors.extend((0..8).map(|n: u64| member(1, 0, (300 + 5 * n) * MS, 0)));
-        actors.extend((0..80).map(|_| member(2, 0, SECOND + burst_after * MS, 0)));
-        let mut world = near.world(seed, actors, 3 * SECOND);
-        world.hosts[near.hosts].crawls = Some([50 * MS; 2]);
-        world.run_until(6 * SECOND, has_patient_waiter_got_it);
-        assert!(has_patient_waiter_got_it(&world), "the burst came after {burst_after} ms");
+        assert!(slow_waiter_is_served(seed, true, patience, 2 * SECOND), "seed {seed}");
     }
 }

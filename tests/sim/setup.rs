@@ -41,6 +41,8 @@ pub struct Setup {
     pub unavailable: Vec<Moment>,
     /// Whether each actor has a check interval of its own.
     pub varies_options: bool,
+    /// Whether all locks have the option `leave_early`.
+    pub leaves_early: bool,
     pub reply_first: bool,
     pub echoes: Echoes,
     /// The numbers of subscribers at which the server counts too high.
@@ -138,6 +140,7 @@ impl Setup {
                 .map(|_| dice.pick(&[300 * MS, 500 * MS, SECOND]).max(patient))
                 .collect(),
             varies_options: false,
+            leaves_early: dice.clone().child(0).one_in(2),
             reply_first: dice.one_in(3),
             echoes: Echoes::Intact,
             miscounts: Vec::new(),
@@ -221,6 +224,7 @@ impl Setup {
         let (role, mut options) = (&self.actors[actor], LockOptions::new());
         options
             .fencing(role.fencing)
+            .leave_early(self.leaves_early)
             .unavailable_timeout(span(self.unavailable[role.lock]))
             .unwrap();
         let mut settings =

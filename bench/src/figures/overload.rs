@@ -17,35 +17,45 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Subject {
-    Ours { shares: bool },
+    /// Each request has a connection of its own.
+    Own {
+        leaves_early: bool,
+    },
+    Shared,
     Key,
 }
 
-const COLUMNS: [(&str, Subject); 3] = [
-    (OURS, Subject::Ours { shares: false }),
-    ("portalock, shared connections", Subject::Ours { shares: true }),
+const COLUMNS: [(&str, Subject); 4] = [
+    (OURS, Subject::Own { leaves_early: false }),
+    ("with `leave_early`", Subject::Own { leaves_early: true }),
+    ("with `shared_connection`", Subject::Shared),
     ("a key", Subject::Key),
 ];
 
 /// What all requests of one measurement lock with.
 enum Locker {
-    Ours(Vec<Client>),
+    Ours(Vec<Client>, Box<LockOptions>),
     Key(Box<Pool>),
 }
 
 impl Locker {
     fn new(subject: Subject, url: &str) -> Self {
-        let Subject::Ours { shares } = subject else { return Self::Key(Box::new(Pool::new(url))) };
-        let mut options = ClientOptions::new();
-        options.shared_connection(shares);
-        Self::Ours((0..CLIENTS).map(|_| Client::new(url, options.clone()).unwrap()).collect())
+        if subject == Subject::Key {
+            return Self::Key(Box::new(Pool::new(url)));
+        }
+        let mut of_clients = ClientOptions::new();
+        of_clients.shared_connection(subject == Subject::Shared);
+        let mut of_locks = LockOptions::new();
+        of_locks.leave_early(subject == Subject::Own { leaves_early: true });
+        let clients = (0..CLIENTS).map(|_| Client::new(url, of_clients.clone()).unwrap());
+        Self::Ours(clients.collect(), Box::new(of_locks))
     }
 
     /// Does the work under the lock, or gives up at the timeout. Only other failures are errors.
     fn request(&self, name: &str, mut dice: Dice, work: impl FnOnce()) -> portalock::Result<()> {
         match self {
-            Self::Ours(clients) => {
-                let lock = clients[dice.index(CLIENTS)].lock(name, LockOptions::new())?;
+            Self::Ours(clients, options) => {
+                let lock = clients[dice.index(CLIENTS)].lock(name, LockOptions::clone(options))?;
                 match lock.acquire(Wait::For(TIMEOUT)) {
                     Ok(()) => {
                         work();
@@ -128,7 +138,7 @@ impl Bench {
                     let outcome = self.flood(&locker, &name, possible * f64::from(load));
                     let share = 100.0 * outcome.grants_per_second / possible;
                     self.report.cell(&row, column, format!("{share:.0} %"));
-                    if subject != Subject::Key {
+                    if matches!(subject, Subject::Own { leaves_early: true } | Subject::Shared) {
                         self.report.target("at least 70 % of the possible grants", share >= 70.0);
                     }
                     self.report.target("requests fail only by timeout", outcome.errors.is_empty());

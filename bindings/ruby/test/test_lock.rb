@@ -57,6 +57,7 @@ class LockTest < PortalockTest
     assert_raises(Portalock::Timeout) { lock.synchronize(timeout: 0.05) { flunk } }
     assert_raises(Portalock::Locked) { client.lock(lock_name, fail_when_locked: true).acquire }
     assert_raises(Portalock::Timeout) { client.lock(lock_name, timeout: 0.05).acquire }
+    assert_raises(Portalock::Timeout) { client.lock(lock_name, timeout: 0.05, leave_early: true).acquire }
     await_members(1)
   end
 

@@ -154,7 +154,7 @@ impl World {
     fn set_lock_option(&mut self, u: &mut Unstructured) -> Result<()> {
         let (handle, live) = self.handles.pick(u, Kind::LockOptions)?;
         let (options, mut place) = (handle.cast(), Place::pick(u)?);
-        let (which, ms) = (u.int_in_range(0..=12u8)?, values::ms(u)?);
+        let (which, ms) = (u.int_in_range(0..=13u8)?, values::ms(u)?);
         let (yes, label) = (u.arbitrary()?, values::label(u)?);
         let at = place.pointer();
         let (status, fine) = match which {
@@ -179,6 +179,7 @@ impl World {
             9 => (pl_lock_options_set_grace(options, ms, at), values::is_span(ms, 0)),
             10 => (pl_lock_options_set_reconnect(options, yes, at), true),
             11 => (pl_lock_options_set_fencing_clock(options, yes, at), true),
+            12 => (pl_lock_options_set_leave_early(options, yes, at), true),
             _ => (pl_lock_options_set_label(options, label.pointer(), at), label.is_text(0, 256)),
         };
         self.settle(status, place, if live && fine { PL_OK } else { PL_INVALID });

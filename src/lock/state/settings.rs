@@ -69,6 +69,7 @@ impl Settings {
                 check_interval: options.check_interval,
                 channel_waiters: CHANNEL_WAITERS,
                 non_blocking: options.fail_when_locked,
+                leaves_early: options.leave_early,
             },
             step: options.unavailable_timeout / STEPS,
             steps_to_resolve: 1,

@@ -10,7 +10,7 @@ use std::hash::{Hash, Hasher};
 
 use super::inheritance::{Arrived, Heir};
 use super::io::{Output, Phase};
-use super::outlook::BUSY_HOST;
+use super::line::step_of;
 use super::stage::Rejoin;
 use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Time};
 
@@ -59,8 +59,7 @@ impl Contender {
         if self.is_mutant(Mutant::InheritAnyPlace) {
             return true;
         }
-        // The time that a waiter needs from its call to its grant: it joins, pings, and waits for the others with seats.
-        let step = arrived.round_trip.saturating_mul(10).saturating_add(BUSY_HOST);
+        let step = step_of(arrived.round_trip);
         let (gap, age) = self.inheritance.gap_and_age(arrived.at);
         gap <= step && self.line.may_pass_on(age, step) && !self.roster.has_queue_holder()
     }

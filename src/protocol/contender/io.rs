@@ -385,6 +385,8 @@ pub struct Timing {
     pub channel_waiters: u32,
     /// Whether the acquire gives up at once if another member comes first.
     pub non_blocking: bool,
+    /// Whether the waiter leaves a line that is too long for its timeout early enough for the next waiter to be served.
+    pub leaves_early: bool,
 }
 
 impl Timing {

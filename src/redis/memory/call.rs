@@ -29,12 +29,8 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
         return None;
     };
     let numbers: Vec<u64> = numbers.iter().copied().map(number).collect::<Option<_>>()?;
-    let (&[most_seats, longest, count, own, passed, until], more) = numbers.split_first_chunk()?;
+    let [most_seats, longest, count, own, passed, until] = numbers[..] else { return None };
     let mut reply = [line, seats, channel].map(|channel| host.subscribers(channel)).to_vec();
-    if !more.is_empty() {
-        reply.push(waiters_before(host, seats, own)?);
-        return Some(reply);
-    }
     let is_over = |count, most| count > most && count < COUNT_LIMIT;
     let is_full = most_seats == 0 || is_over(reply[1], most_seats - 1);
     if reply[0] == 0
@@ -96,21 +92,6 @@ pub fn run_call_strays(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<bo
     let message = format!(r#"{{"line":"counter","ticket":{latest},"waiters":{waiters}}}"#);
     host.send(line, message.as_bytes());
     Some(true)
-}
-
-/// Counts the waiters with a lower ticket than `own`. A block with a wrong count may be full.
-fn waiters_before(host: &impl ScriptHost, seats: &[u8], own: u64) -> Option<u64> {
-    let name = block_names(seats)?;
-    let mut ahead = 0;
-    for level in 0..=TOP {
-        let mine = own >> (4 * level);
-        let first = if level < TOP { mine - mine % 16 } else { mine.saturating_sub(REACH) };
-        // The name of ticket 0 is that of the seats.
-        for block in first.max(u64::from(level == 0))..mine {
-            ahead += host.subscribers(&name(level, block)).min(1 << (4 * level));
-        }
-    }
-    Some(ahead)
 }
 
 fn number(word: &[u8]) -> Option<u64> {

@@ -62,13 +62,11 @@ impl Commands {
         // Pass the key of the ticket counter only if the script has to draw a ticket. While a cluster moves a hash slot, it
         // refuses scripts whose key has moved already, and a waiter whose call is refused leaves the line.
         let keys: &[_] = if own == 0 { words![names.ticket_key()] } else { &[] };
-        let position: &[_] = if call.cause == Cause::AsksPosition { words![1_u64] } else { &[] };
-        let arguments: [&[_]; 5] = [
+        let arguments: [&[_]; 4] = [
             words![names.line(), names.seats(), names.channel(), names.ticket_channel(before)],
             words![&*come, &*wait],
             words![u64::from(call.seats), longest, u64::from(call.count)],
             words![own, passed, resume],
-            position,
         ];
         self.evalsha(expect, &CALL, keys, &arguments.concat());
     }

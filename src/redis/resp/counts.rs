@@ -16,7 +16,7 @@ const GUESS: u64 = 8;
 /// What a waiter in the line assumes if the reply to its call has no usable counts of waiters, seats and members: the lock is
 /// busy, and nobody was called.
 pub(super) const UNKNOWN_FRONT: Front =
-    Front { length: None, seated: GUESS as u32, members: GUESS as u32, called: None, ahead: None };
+    Front { length: None, seated: GUESS as u32, members: GUESS as u32, called: None };
 
 /// Returns a count of subscribers, or `None` if it is impossibly high. Valkey can add a memory address to a count.
 pub(super) fn exact(count: u64) -> Option<u64> {
@@ -49,7 +49,6 @@ pub(super) fn estimate_front(counts: [u64; 3], called: Option<Called>) -> Front 
         seated: seated.unwrap_or(UNKNOWN_FRONT.seated),
         members: members.unwrap_or(UNKNOWN_FRONT.members),
         called,
-        ahead: None,
     }
 }
 

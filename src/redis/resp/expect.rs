@@ -563,11 +563,10 @@ pub(crate) fn members_of(value: &Value) -> Option<u64> {
 fn front(value: &Value) -> Option<Front> {
     let Value::Array(items) = value else { return None };
     let numbers: Vec<_> = items.iter().map(integer).collect::<Option<_>>()?;
-    let (&[length, seated, members], rest) = numbers.split_first_chunk()?;
-    let called = rest.first_chunk().map(|tickets| tickets.map(Ticket));
+    let (&[length, seated, members], tickets) = numbers.split_first_chunk()?;
+    let called = tickets.first_chunk().map(|tickets| tickets.map(Ticket));
     let called = called.map(|[head, first, last]| Called { head, first, last });
-    let ahead = if let [ahead] = *rest { u32::try_from(ahead).ok() } else { None };
-    Some(Front { ahead, ..counts::estimate_front([length, seated, members], called) })
+    Some(counts::estimate_front([length, seated, members], called))
 }
 
 /// How many members a reader has to reckon with, at most: the writers, and the reader itself. The other readers are subtracted

@@ -2,7 +2,6 @@
 --
 -- Returns the numbers of waiters in the line, of seats that are taken, and of members. If it has found a waiter for a free
 -- seat, three tickets follow: the lowest one in the line, and the first and the last one that it has called.
--- With a 13th argument it calls nobody, and the fourth number is that of the waiters before the caller.
 
 -- Only a caller without a ticket names the counter of tickets.
 local counter = KEYS[1]
@@ -21,26 +20,6 @@ local function exceeds(count, most) return count > most and count < 2 ^ 22 end
 local counts = redis.call('PUBSUB', 'NUMSUB', line, seats, lock, predecessor)
 local waiters, seated = counts[2], counts[4]
 local reply = {waiters, seated, counts[6]}
-local stem, floor, max, min = seats:sub(1, -17), math.floor, math.max, math.min
-
--- A waiter follows the channel of its ticket, which is a block of level 0, and those of its blocks of 16^level tickets. Their
--- names are `stem`, 2 hex digits for the level, and 14 for the number of the block. The name of ticket 0 is that of the seats.
-if ARGV[13] then
-  local names, sizes = {}, {}
-  for level = 0, 4 do
-    local mine = floor(own / 16 ^ level)
-    for block = max(level < 4 and mine - mine % 16 or mine - 4, level == 0 and 1 or 0), mine - 1 do
-      names[#names + 1] = stem .. string.format('%02x%014x', level, block)
-      sizes[#names] = 16 ^ level
-    end
-  end
-  local found, ahead = redis.call('PUBSUB', 'NUMSUB', unpack(names)), 0
-  -- A block with a wrong count may be full.
-  for i, size in ipairs(sizes) do ahead = ahead + min(found[2 * i], size) end
-  reply[4] = ahead
-  return reply
-end
-
 local is_full = most_seats == 0 or exceeds(seated, most_seats - 1)
 if waiters == 0 or exceeds(waiters, longest) or counts[8] > 0 or is_full and wait == '' then return reply end
 
@@ -51,6 +30,9 @@ if own == 0 then
   if own < 1 or own >= 2 ^ 52 then return reply end
 end
 
+-- A waiter follows the channel of its ticket, which is a block of level 0, and those of its blocks of 16^level tickets. Their
+-- names are `stem`, 2 hex digits for the level, and 14 for the number of the block.
+local stem, floor, max, min = seats:sub(1, -17), math.floor, math.max, math.min
 local digits = {[0] = '0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'a', 'b', 'c', 'd', 'e', 'f'}
 
 -- Returns the lowest ticket in this range that has a waiter. It counts blocks, and goes down into the first one with a waiter.

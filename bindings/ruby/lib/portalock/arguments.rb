@@ -6,7 +6,7 @@ module Portalock
   module Arguments
     # The settings with a boolean value.
     FLAGS = %i[
-      fencing fencing_clock reconnect fail_when_locked disclose linger resizable shared_connection
+      fencing fencing_clock reconnect fail_when_locked leave_early disclose linger resizable shared_connection
       tls_insecure_no_verification
     ].freeze
     # The settings with one or more texts.
@@ -113,7 +113,10 @@ module Portalock
         check_number(value, "the pool size", 0, 1024) if name == :pool_size
         check_number(value, "take", 1, 256) if name == :take
 
-        Native.call(:"pl_#{kind}_options_set_#{name}", pointer, *values)
+        setter = :"pl_#{kind}_options_set_#{name}"
+        raise Unsupported, "libportalock #{Native.pl_version} lacks the option #{name}" unless Native.respond_to?(setter)
+
+        Native.call(setter, pointer, *values)
       end
 
       def span(name, seconds)

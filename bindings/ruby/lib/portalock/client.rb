@@ -61,6 +61,8 @@ module Portalock
     #   for no limit. The default is 5
     # @param fail_when_locked [Boolean] give up as soon as another holder or waiter is seen. After trouble
     #   with the server the acquire still tries again until the time is up
+    # @param leave_early [Boolean] give up the place shortly before the timeout, if the queue is too long for it. An
+    #   overloaded lock then serves many more requests, but an acquire can miss a grant at the very end of its time
     # @param fencing [Boolean] give every exclusive grant a fencing token: {Hold#fencing_token}
     # @param hold_at_least [Numeric] how long after its grant the lock stays taken, even if it is released or
     #   closed earlier. The release does not wait. The server keeps this time, also beyond the end of the process.
@@ -102,7 +104,8 @@ module Portalock
     def lock(name, shared: nil, timeout: :default, fail_when_locked: nil, fencing: nil, label: nil,
              disclose: nil, check_interval: nil, unavailable_timeout: nil, health_check_interval: nil,
              session_timeout: nil, grace: nil, hold_at_least: nil, reconnect: nil, fencing_clock: nil,
-             fencing_expiry: nil, linger: nil, resizable: nil, take: nil, hold_at_most: nil, hold: false, &block)
+             fencing_expiry: nil, linger: nil, resizable: nil, take: nil, hold_at_most: nil, leave_early: nil,
+             hold: false, &block)
       raise ArgumentError, "hold: true needs a block" if hold && !block
 
       settings = {
@@ -111,7 +114,7 @@ module Portalock
         fail_when_locked: fail_when_locked, fencing: fencing, label: label, disclose: disclose,
         check_interval: check_interval, unavailable_timeout: unavailable_timeout,
         health_check_interval: health_check_interval, session_timeout: session_timeout, grace: grace,
-        reconnect: reconnect, fencing_clock: fencing_clock, fencing_expiry: fencing_expiry
+        reconnect: reconnect, fencing_clock: fencing_clock, fencing_expiry: fencing_expiry, leave_early: leave_early
       }
       settings.compact!
       made = Lock.new(self, name, (settings unless settings.empty?), timeout)

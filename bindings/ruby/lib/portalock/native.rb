@@ -148,6 +148,7 @@ module Portalock
     fallible :pl_lock_options_set_fencing_expiry, %i[pointer int64]
     fallible :pl_lock_options_set_reconnect, %i[pointer bool]
     fallible :pl_lock_options_set_fail_when_locked, %i[pointer bool]
+    optional :pl_lock_options_set_leave_early, %i[pointer bool pointer], :int32
     fallible :pl_lock_options_set_hold_at_least, %i[pointer int64]
     fallible :pl_lock_options_set_hold_at_most, %i[pointer int64]
     fallible :pl_lock_options_set_linger, %i[pointer bool]

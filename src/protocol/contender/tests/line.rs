@@ -41,21 +41,20 @@ fn calls_as(cause: Cause, seats: u32) -> Output {
     Output::Call(Call { seats, count: 1, cause, come: Come::UNCALLED })
 }
 
+fn patient_waiter(jitter: u32) -> Waiter {
+    let unavailable = ms(1_000);
+    Waiter { unavailable, gives_up_at: None, hand_over_trips: 1, leaves_early: false, jitter }
+}
+
 /// Returns the reply to a call that has found all seats taken.
 fn full(length: u32) -> Input {
-    Input::Called(Some(Front {
-        length: Some(length),
-        seated: 4,
-        members: 4,
-        called: None,
-        ahead: None,
-    }))
+    Input::Called(Some(Front { length: Some(length), seated: 4, members: 4, called: None }))
 }
 
 /// Returns the reply to a call that has found no seat taken, in a line that begins with ticket 1.
 fn called(first: u64, last: u64) -> Input {
     let called = Some(Called { head: Ticket(1), first: Ticket(first), last: Ticket(last) });
-    Input::Called(Some(Front { length: Some(9), seated: 0, members: 0, called, ahead: None }))
+    Input::Called(Some(Front { length: Some(9), seated: 0, members: 0, called }))
 }
 
 #[test]
@@ -205,13 +204,12 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
     const WAITERS: u32 = 200;
     let gap = |number| {
         let jitter = number * 65_536 / WAITERS;
-        let waiter =
-            Waiter { unavailable: ms(1_000), gives_up_at: None, hand_over_trips: 1, jitter };
+        let waiter = patient_waiter(jitter);
         let (mut line, out) = (Line::new(4), &mut VecDeque::new());
         line.enter(ms(0), waiter, out);
         line.on_reply(
             ms(0),
-            Some(Front { length: Some(WAITERS), seated: 4, members: 4, called: None, ahead: None }),
+            Some(Front { length: Some(WAITERS), seated: 4, members: 4, called: None }),
             out,
         );
         line.on_alive(ms(0), true, out);
@@ -229,13 +227,7 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
 fn later_questions_are_answered_to_the_block_and_spare_a_crowd_of_readers() {
     for (members, asked) in [(5, Audience::All), (100, Audience::Writers)] {
         let mut bench = in_line(None);
-        bench.on(Input::Called(Some(Front {
-            length: Some(9),
-            seated: 4,
-            members,
-            called: None,
-            ahead: None,
-        })));
+        bench.on(Input::Called(Some(Front { length: Some(9), seated: 4, members, called: None })));
         for check in [(Audience::All, OWN), (asked, OWN.block(1))] {
             assert_eq!(bench.fire_only(Timer::LivenessCheck), [Output::AskAlive]);
             assert_eq!(bench.contender.liveness_check(), Some(check));
@@ -246,16 +238,11 @@ fn later_questions_are_answered_to_the_block_and_spare_a_crowd_of_readers() {
 
 #[test]
 fn a_wrong_count_shortens_the_line_only_by_degrees() {
-    let waiter =
-        Waiter { unavailable: ms(1_000), gives_up_at: None, hand_over_trips: 1, jitter: 32_768 };
+    let waiter = patient_waiter(32_768);
     let (mut line, out) = (Line::new(4), &mut VecDeque::new());
     line.enter(ms(0), waiter, out);
     let mut first_question = |length| {
-        line.on_reply(
-            ms(0),
-            Some(Front { length, seated: 4, members: 4, called: None, ahead: None }),
-            out,
-        );
+        line.on_reply(ms(0), Some(Front { length, seated: 4, members: 4, called: None }), out);
         let due = line.due(Timer::LivenessCheck).unwrap();
         line.on_timer(ms(0), Timer::Look, out);
         due
@@ -267,37 +254,15 @@ fn a_wrong_count_shortens_the_line_only_by_degrees() {
 
 #[test]
 fn a_wrong_count_does_not_move_a_waiter_ahead() {
-    let waiter =
-        Waiter { unavailable: ms(1_000), gives_up_at: None, hand_over_trips: 1, jitter: 32_768 };
+    let waiter = patient_waiter(32_768);
     let (mut line, out) = (Line::new(4), &mut VecDeque::new());
     line.enter(ms(0), waiter, out);
     for length in [Some(900), None, None, Some(890)] {
-        line.on_reply(
-            ms(0),
-            Some(Front { length, seated: 4, members: 4, called: None, ahead: None }),
-            out,
-        );
+        line.on_reply(ms(0), Some(Front { length, seated: 4, members: 4, called: None }), out);
         line.on_timer(ms(0), Timer::Look, out);
     }
     out.retain(|output| matches!(output, Output::Queued { .. }));
     assert_eq!(*out, [902, 892].map(|ahead| Output::Queued { ahead }));
-}
-
-#[test]
-fn a_waiter_that_asks_for_its_position_still_calls_if_no_seat_is_taken() {
-    let gives_up_at = Some(ms(3_000));
-    let waiter = Waiter { unavailable: ms(1_000), gives_up_at, hand_over_trips: 1, jitter: 32_768 };
-    let (mut line, out) = (Line::new(4), &mut VecDeque::new());
-    line.ticket = Some(OWN);
-    line.enter(ms(0), waiter, out);
-    let long = Front { length: Some(70), seated: 4, members: 4, called: None, ahead: None };
-    line.on_reply(ms(60), Some(long), out);
-    out.clear();
-    line.on_timer(ms(60), Timer::Look, out);
-    assert!(matches!(out.pop_front(), Some(Output::Call(Call { cause: Cause::AsksPosition, .. }))));
-    let alone = Front { length: Some(1), seated: 0, members: 0, called: None, ahead: Some(0) };
-    line.on_reply(ms(120), Some(alone), out);
-    assert_eq!(*out, [calls(1)]);
 }
 
 /// An acquire can time out only after it has been told its place in the queue. With a short timeout, a waiter in a short line is
@@ -344,13 +309,7 @@ fn a_ticket_drawn_before_the_join_keeps_its_place() {
             [Output::Call(Call { count: 0, .. }), Output::Join { .. }]
         ));
         let called = Some(Called { head: Ticket(head), first: Ticket(head), last: Ticket(head) });
-        bench.on(Input::Called(Some(Front {
-            length: Some(7),
-            seated: 4,
-            members: 4,
-            called,
-            ahead: None,
-        })));
+        bench.on(Input::Called(Some(Front { length: Some(7), seated: 4, members: 4, called })));
         let outputs = bench.on(joined(5, 7));
         assert_eq!(outputs.contains(&Output::TakeSeat), stays);
         assert!(!outputs.contains(&Output::DrawTicket));
@@ -368,7 +327,7 @@ fn a_writer_that_expects_a_line_does_not_touch_the_lock_channel() {
     assert_eq!(outputs, [Output::DrawTicket]);
     assert_eq!(bench.on(Input::Drawn(Some(OWN))), [Output::EnterLine, calls_as(Cause::Entered, 6)]);
     let called = Some(Called { head: OWN, first: OWN, last: OWN });
-    let alone = Front { length: Some(1), seated: 0, members: 0, called, ahead: None };
+    let alone = Front { length: Some(1), seated: 0, members: 0, called };
     assert_eq!(bench.on(Input::Called(Some(alone))), [Output::MetLine(false)]);
     // Readers and acquires that do not wait never expect a line.
     for (mode, timing) in

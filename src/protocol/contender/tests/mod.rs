@@ -28,6 +28,7 @@ const TIMING: Timing = Timing {
     check_interval: Duration::from_millis(250),
     channel_waiters: 5,
     non_blocking: false,
+    leaves_early: false,
 };
 
 /// The reply to a join: the number of writers on the lock channel, and of waiters in the line.
