@@ -292,3 +292,25 @@ fn a_slow_first_reply_does_not_make_a_line_hopeless() {
         assert!(slow_waiter_is_served(seed, true, patience, 2 * SECOND), "seed {seed}");
     }
 }
+
+/// A request with a deadline of 200 ms meets a slow spell on its way into the line. After 180 ms, those ahead of it give up, and
+/// the holder releases.
+#[test]
+fn a_slow_first_reply_does_not_cost_the_end_of_a_wait() {
+    for seed in 1..=share_of(8) {
+        let near = Flood { round_trip: MS / 5, leaves_early: false, ..FAR };
+        let waits = [Wait::For(span(200 * MS)); 2];
+        let request = Role { waits, ..member(near.hosts, 0, SECOND, MS) };
+        let mut actors = vec![member(0, 0, 0, SECOND + 178 * MS), request];
+        for starts in (300..370).step_by(5) {
+            let waits = [Wait::For(span((1_180 - starts) * MS)); 2];
+            actors.push(Role { waits, ..member(1, 0, starts * MS, 0) });
+        }
+        let mut world = near.world(seed, actors, 2 * SECOND);
+        world.hosts[near.hosts].crawls = Some([7 * MS; 2]);
+        world.run_until(SECOND + 100 * MS, has_patient_waiter_got_it);
+        world.hosts[near.hosts].crawls = None;
+        world.run_until(2 * SECOND, has_patient_waiter_got_it);
+        assert!(has_patient_waiter_got_it(&world), "seed {seed}");
+    }
+}

@@ -114,9 +114,10 @@ module Portalock
         check_number(value, "take", 1, 256) if name == :take
 
         setter = :"pl_#{kind}_options_set_#{name}"
-        raise Unsupported, "libportalock #{Native.pl_version} lacks the option #{name}" unless Native.respond_to?(setter)
+        return Native.call(setter, pointer, *values) if Native.respond_to?(setter)
 
-        Native.call(setter, pointer, *values)
+        # An older library lacks the setters of newer flags, which are off by default.
+        raise Unsupported, "libportalock #{Native.pl_version} lacks the option #{name}" if value
       end
 
       def span(name, seconds)
