@@ -5,9 +5,7 @@ use crate::support::cut_off::Topology;
 
 /// Gives the nodes their default timeout, so that a short pause begins no failover.
 fn topology(cluster: &Cluster) -> Topology<'_> {
-    for node in &cluster.nodes {
-        node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", "15000"]);
-    }
+    cluster.configure("cluster-node-timeout", "15000");
     Topology::new(cluster.url_of(&[0, 1, 2]), &cluster.nodes[..3], &[])
         .with_user_of(include_str!("../rules/cluster.acl"))
 }

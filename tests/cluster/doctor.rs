@@ -203,9 +203,7 @@ fn a_node_with_another_view_of_the_cluster_is_named() {
     let url = cluster.url_of(&[0]);
     await_problems(0, &url, None);
     // After this time Valkey would introduce the nodes again.
-    for node in &cluster.nodes {
-        node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", "15000"]);
-    }
+    cluster.configure("cluster-node-timeout", "15000");
     // One node forgets the others. From Redis 7.2 on, `CLUSTER FORGET` would spread to all.
     let mut forget = redis::pipe();
     forget.cmd("CLUSTER").arg("RESET");
@@ -241,9 +239,7 @@ fn the_certificate_of_every_node_is_checked() {
 fn the_cost_of_the_next_failover_follows_the_node_timeout() {
     let cluster = Cluster::start();
     for (timeout, pause, is_long) in [("15000", "58.7 s", true), ("5000", "23.0 s", false)] {
-        for node in &cluster.nodes {
-            node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", timeout]);
-        }
+        cluster.configure("cluster-node-timeout", timeout);
         let all = client(&cluster.url()).examine_reconnect(None, LONG).unwrap();
         let cost = all.iter().find(|finding| finding.subject == "next failover").unwrap();
         assert!(cost.severity == Severity::Fine && cost.found.contains(pause), "{cost:?}");

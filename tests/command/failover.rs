@@ -94,9 +94,7 @@ fn holds_outlast_a_dead_master_under_sentinels() {
 fn holds_outlast_a_frozen_master_in_a_cluster() {
     needs!(ShardedPubsub);
     let cluster = Cluster::start();
-    for node in &cluster.nodes {
-        node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", DEAD_AFTER]);
-    }
+    cluster.configure("cluster-node-timeout", DEAD_AFTER);
     settle_cluster(&cluster);
     let stem = format!("{{{}}}", cluster.name_at(0, "jobs"));
     assert_advice(&cluster.url(), &format!("{stem}-short"), "24");

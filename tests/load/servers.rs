@@ -34,16 +34,8 @@ impl Servers {
 
     pub fn cluster() -> Self {
         let cluster = Cluster::start();
-        for node in &cluster.nodes {
-            node.run::<()>(&[
-                "CONFIG",
-                "SET",
-                "cluster-node-timeout",
-                "10000",
-                "cluster-replica-no-failover",
-                "yes",
-            ]);
-        }
+        cluster.configure("cluster-node-timeout", "10000");
+        cluster.configure("cluster-replica-no-failover", "yes");
         settle_cluster(&cluster);
         Self::Cluster(cluster)
     }

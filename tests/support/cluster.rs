@@ -63,7 +63,24 @@ impl Cluster {
 
     fn of(nodes: Vec<Server>, scheme: &'static str) -> Self {
         let cluster = Self { nodes, scheme, host: None };
-        for (at, node) in cluster.nodes.iter().enumerate() {
+        // While the nodes meet, a busy machine can make them take a master for dead. Its new replica must not replace it, or the
+        // test would look for its slots at the wrong node.
+        cluster.configure("cluster-replica-no-failover", "yes");
+        cluster.form();
+        cluster.configure("cluster-replica-no-failover", "no");
+        cluster
+    }
+
+    /// Changes a setting of all nodes, until they restart.
+    pub fn configure(&self, name: &str, value: &str) {
+        for node in &self.nodes {
+            node.run::<()>(&["CONFIG", "SET", name, value]);
+        }
+    }
+
+    /// Gives the new nodes their slots and roles, and waits until the cluster is healthy.
+    fn form(&self) {
+        for (at, node) in self.nodes.iter().enumerate() {
             let epoch = (at + 1).to_string();
             node.run::<String>(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch]);
             if at < 3 {
@@ -72,24 +89,20 @@ impl Cluster {
             }
         }
         let knows = |node: &Server| field(node, "cluster_known_nodes").as_deref() == Some("6");
-        let met = || cluster.nodes.iter().all(knows);
+        let met = || self.nodes.iter().all(knows);
         // On a busy machine a handshake may take longer than the other nodes wait for it.
         let meet = |_| {
-            for at in 1..cluster.nodes.len() {
-                cluster.introduce(at);
+            for at in 1..self.nodes.len() {
+                self.introduce(at);
             }
             wait_until(LONG / 4, met)
         };
         assert!((0..8).any(meet), "the nodes of the cluster do not find each other");
         for at in 0..3 {
-            let id = cluster.id(at);
-            cluster.nodes[at + 3].run::<String>(&["CLUSTER", "REPLICATE", &id]);
+            let id = self.id(at);
+            self.nodes[at + 3].run::<String>(&["CLUSTER", "REPLICATE", &id]);
         }
-        cluster.await_health();
-        for node in &cluster.nodes {
-            node.run::<()>(&["CONFIG", "SET", "cluster-replica-no-failover", "no"]);
-        }
-        cluster
+        self.await_health();
     }
 
     /// Makes the first node know another one.
@@ -117,9 +130,8 @@ impl Cluster {
     /// Tells whether the node knows three replicas and no failed node.
     fn sees_all(&self, node: &Server) -> bool {
         let nodes: String = node.run(&["CLUSTER", "NODES"]);
-        let replicas = nodes.lines().filter(|line| line.contains("slave ")).count();
-        let is_troubled = |word| ["fail", "fail?", "handshake"].contains(&word);
-        replicas == 3 && !nodes.split([' ', ',']).any(is_troubled)
+        let count = |flag| nodes.split([' ', ',']).filter(|word| *word == flag).count();
+        count("slave") == 3 && count("fail") + count("fail?") + count("handshake") == 0
     }
 
     /// Returns the id of a node.
@@ -237,9 +249,6 @@ fn node(before: &[&str], settings: &[(&str, &str)]) -> Server {
         ("cluster-port", bus.as_str()),
         ("cluster-node-timeout", timeout.as_str()),
         ("cluster-replica-validity-factor", "0"),
-        // While the nodes meet, a busy machine can make them take a master for dead. Its new replica would then replace it, and the
-        // tests would look for its slots at the wrong node. `Cluster::of` allows failovers once the cluster is healthy.
-        ("cluster-replica-no-failover", "yes"),
         ("repl-diskless-sync-delay", "0"),
         ("repl-ping-replica-period", "1"),
     ];
