@@ -42,7 +42,7 @@ type mutexCore struct {
 	hasPeriod bool
 	limit     holdLimit
 
-	failsWhenLocked, isSemaphore bool
+	failsWhenLocked, leavesEarly, isSemaphore bool
 	// The names of the locks that this Mutex takes. Only a lock set has more than one.
 	names []string
 	// The names that a lock set holds exclusively; nil if this Mutex is not a lock set.
@@ -149,6 +149,7 @@ func newMutexCore(
 		client: client, handle: handle, tag: tag, name: name, timeout: s.timeout, tally: tally{handle},
 		hasPeriod: s.hasPeriod, names: []string{name}, released: make(chan error, 1), failsWhenLocked: s.failsWhenLocked,
 		gate: make(chan struct{}, 1), shut: make(chan struct{}), freed: make(chan struct{}), limit: s.limit,
+		leavesEarly: s.leavesEarly,
 	}
 }
 

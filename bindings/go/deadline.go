@@ -8,6 +8,11 @@ import (
 	"time"
 )
 
+// afterDeadline is how long after a context's deadline the library's timeout ends, without WithLeaveEarly. A waiter
+// leaves a long queue two round trips before its timeout, which is too early if the server has only been slow for a
+// moment. With this extra time, a waiter near the server keeps its chance until the context ends.
+const afterDeadline = 20 * time.Millisecond
+
 // mostLate is how long after its deadline a context may take to end. If it has not ended by then, the package ignores
 // the deadline. Such contexts exist: a wrapper that detaches a context from its parent may still report the parent's
 // deadline, and a context may use a fake clock.
@@ -31,10 +36,15 @@ func (c *mutexCore) waitLimit(deadline, begun time.Time) C.int64_t {
 	if c.timeout > 0 {
 		limit = atLeastOneMillisecond(c.timeout - time.Since(begun))
 	}
-	if !deadline.IsZero() && time.Until(deadline) < longestWait {
-		if left := atLeastOneMillisecond(time.Until(deadline)); limit == C.PL_WAIT_FOREVER || left < limit {
-			return left
-		}
+	if deadline.IsZero() || time.Until(deadline) >= longestWait-afterDeadline {
+		return limit
+	}
+	left := timeLeft(deadline)
+	if !c.leavesEarly {
+		left += afterDeadline
+	}
+	if ofContext := atLeastOneMillisecond(left); limit == C.PL_WAIT_FOREVER || ofContext < limit {
+		return ofContext
 	}
 	return limit
 }

@@ -41,6 +41,19 @@ func TestTheLibraryLeavesAtADeadlineAndTheErrorIsThatOfTheContext(t *testing.T) 
 	}
 }
 
+func TestOnlyAWaiterThatLeavesEarlyGivesTheLibraryItsExactDeadline(t *testing.T) {
+	client := start(t).client(t)
+	patient, early := named(t, client, "hot"), named(t, client, "hot", WithLeaveEarly())
+	deadline := time.Now().Add(time.Minute)
+	if limit := early.core.waitLimit(deadline, time.Now()); int64(limit) > time.Minute.Milliseconds() {
+		t.Error(limit)
+	}
+	limit := patient.core.waitLimit(deadline, time.Now())
+	if int64(limit) < (time.Until(deadline) + afterDeadline).Milliseconds() {
+		t.Error(limit)
+	}
+}
+
 func TestAContextThatEndsLateStillNamesTheTrouble(t *testing.T) {
 	s := start(t)
 	s.stop()
@@ -68,7 +81,7 @@ func TestTheDeadlineOfADetachedContextLimitsNoAcquire(t *testing.T) {
 	must(t, holder.Lock(background))
 	waited := begin(t, func() error { return waiter.Lock(lateContext{background, time.Now()}) })
 	eventually(t, "it waits", func() bool { return s.members(t, "busy") == 2 })
-	time.Sleep(100 * time.Millisecond)
+	time.Sleep(5 * afterDeadline)
 	must(t, holder.Unlock())
 	waited(nil)
 }

@@ -38,7 +38,7 @@ type mutexSettings struct {
 	hasPeriod bool
 	limit     holdLimit
 
-	failsWhenLocked bool
+	failsWhenLocked, leavesEarly bool
 	// An option sets refusal to an error if this package refuses it without asking the C library.
 	refusal error
 }
@@ -349,6 +349,7 @@ func WithLeaveEarly() MutexOption {
 			s.refusal = newError(StatusUnsupported, "WithLeaveEarly needs libportalock 0.8.0 or newer")
 			return C.PL_OK
 		}
+		s.leavesEarly = true
 		return C.set_leave_early(s.raw, e)
 	}}
 }

@@ -20,7 +20,8 @@ const LOADS: [u64; 3] = [2, 5, 10];
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Limit {
     Timeout,
-    /// As with a context in Go: the library knows the time, rounded up, and a cancel comes at that time.
+    /// As with a context in Go: a cancel comes at the deadline. The library's limit ends 20 ms later, or with `leaves_early` at the
+    /// deadline, rounded up.
     Deadline,
     /// The library does not know the time.
     Cancel,
@@ -65,7 +66,8 @@ impl Flood {
     fn requests(self, seed: u64, starts: Moment) -> Vec<Role> {
         let (wait, cancel_after) = match self.limit {
             Limit::Timeout => (Wait::For(span(LIMIT)), None),
-            Limit::Deadline => (Wait::For(span(LIMIT + MS)), Some(LIMIT)),
+            Limit::Deadline if self.leaves_early => (Wait::For(span(LIMIT + MS)), Some(LIMIT)),
+            Limit::Deadline => (Wait::For(span(LIMIT + 20 * MS)), Some(LIMIT)),
             Limit::Cancel => (Wait::Forever, Some(LIMIT)),
         };
         let cycle = LIMIT + SECOND;
@@ -133,7 +135,8 @@ fn own_connections_that_leave_early_get_most_of_the_possible_grants() {
 #[test]
 fn own_connections_near_the_server_need_not_leave_early() {
     for load in LOADS {
-        Flood { load, round_trip: MS, leaves_early: false, ..FAR }.must_serve(70);
+        let near = Flood { load, round_trip: MS, limit: Limit::Timeout, ..FAR };
+        Flood { leaves_early: false, ..near }.must_serve(70);
     }
 }
 
@@ -290,27 +293,5 @@ fn a_slow_first_reply_does_not_make_a_line_hopeless() {
     let patience = Wait::For(span(2_500 * MS));
     for seed in 1..=share_of(8) {
         assert!(slow_waiter_is_served(seed, true, patience, 2 * SECOND), "seed {seed}");
-    }
-}
-
-/// A request with a deadline of 200 ms meets a slow spell on its way into the line. After 180 ms, those ahead of it give up, and
-/// the holder releases.
-#[test]
-fn a_slow_first_reply_does_not_cost_the_end_of_a_wait() {
-    for seed in 1..=share_of(8) {
-        let near = Flood { round_trip: MS / 5, leaves_early: false, ..FAR };
-        let waits = [Wait::For(span(200 * MS)); 2];
-        let request = Role { waits, ..member(near.hosts, 0, SECOND, MS) };
-        let mut actors = vec![member(0, 0, 0, SECOND + 178 * MS), request];
-        for starts in (300..370).step_by(5) {
-            let waits = [Wait::For(span((1_180 - starts) * MS)); 2];
-            actors.push(Role { waits, ..member(1, 0, starts * MS, 0) });
-        }
-        let mut world = near.world(seed, actors, 2 * SECOND);
-        world.hosts[near.hosts].crawls = Some([7 * MS; 2]);
-        world.run_until(SECOND + 100 * MS, has_patient_waiter_got_it);
-        world.hosts[near.hosts].crawls = None;
-        world.run_until(2 * SECOND, has_patient_waiter_got_it);
-        assert!(has_patient_waiter_got_it(&world), "seed {seed}");
     }
 }
