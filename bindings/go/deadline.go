@@ -29,8 +29,9 @@ func deadlineOf(ctx context.Context) time.Time {
 }
 
 // waitLimit returns the timeout in milliseconds for the library's acquire: what is left of WithTimeout since begun, or
-// the time until the context's deadline if that is shorter. With neither, it returns PL_WAIT_FOREVER. The library has
-// to know the deadline, or it would hand a busy lock to waiters that are about to give up.
+// the time until the context's deadline if that is shorter. Without WithLeaveEarly, afterDeadline is added to the
+// latter. With neither limit, it returns PL_WAIT_FOREVER. The library has to know the deadline, or it would hand a busy
+// lock to waiters that are about to give up.
 func (c *mutexCore) waitLimit(deadline, begun time.Time) C.int64_t {
 	limit := C.int64_t(C.PL_WAIT_FOREVER)
 	if c.timeout > 0 {
@@ -58,10 +59,11 @@ func atLeastOneMillisecond(left time.Duration) C.int64_t {
 	return milliseconds(left)
 }
 
-// blameDeadline returns the error to report for a failed acquire. The library gets the deadline of ctx as its timeout,
-// and can time out just before ctx ends, but the program expects the error of ctx. So after a retryable failure past
-// the deadline, blameDeadline waits for ctx to end, and returns that error, or ErrClosed if the Mutex is closed first.
-// It returns nil if ctx does not end within mostLate, and the caller then has to acquire again.
+// blameDeadline returns the error to report for a failed acquire. The library can time out before ctx ends, because
+// WithLeaveEarly gives it the exact deadline, or because ctx is late. But the program expects the error of ctx. So
+// after a retryable failure past the deadline, blameDeadline waits for ctx to end, and returns that error, or ErrClosed
+// if the Mutex is closed first. It returns nil if ctx does not end within mostLate, and the caller then has to acquire
+// again.
 func (c *mutexCore) blameDeadline(ctx context.Context, deadline time.Time, failed *Error) *Error {
 	if deadline.IsZero() || !failed.Retryable || time.Now().Before(deadline) {
 		return failed
