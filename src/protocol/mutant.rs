@@ -190,6 +190,8 @@ pub enum Mutant {
     NeverInherit,
     /// Lets each request on a shared connection inherit the place of one that gives up, however much later it came.
     InheritAnyPlace,
+    /// An heir relies on the answers that an earlier request has got, although those members may have crashed since.
+    HeirNeverAsks,
     /// Gives a waiter its heir's id without a new join, although all members know it by the earlier id.
     HeirChangesId,
     /// An heir does not count the key checks that are under way. It then takes the answer to one of them for that to its own.

@@ -40,7 +40,7 @@ fn heirs_in_the_line_are_safe_and_served() {
 }
 
 #[test]
-fn an_heir_may_take_over_a_waiter_that_backs_off() {
+fn heirs_are_safe_and_served_beside_a_foreign_member() {
     let case = Case::new(&["W"]).heirs(&[2]).foreign_member(V44, Mode::Exclusive, 0);
     holds(case.one_pipeline(), 1_000);
 }

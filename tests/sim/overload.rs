@@ -148,6 +148,14 @@ fn shared_connections_get_most_of_the_possible_grants() {
     each_load_and_distance(Flood { fencing: true, ..SHARED });
 }
 
+/// With more shared connections than seats, the heirs take over places in the line.
+#[test]
+fn many_shared_connections_get_most_of_the_possible_grants() {
+    for load in LOADS {
+        Flood { load, hosts: 12, ..SHARED }.must_serve(70);
+    }
+}
+
 #[test]
 fn the_other_floods_still_get_some_grants() {
     for load in [2, 5] {
@@ -167,9 +175,10 @@ fn without_heirs_shared_connections_get_few_grants() {
 
 #[test]
 fn each_shared_connection_overtakes_a_patient_waiter_at_most_once() {
-    for (hosts, is_shared) in [(2, true), (4, true), (16, true), (4, false)] {
+    let shared = [2, 4, 16].map(|hosts| Flood { hosts, ..SHARED });
+    for flood in shared.into_iter().chain([FAR, Flood { leaves_early: false, ..FAR }]) {
+        let hosts = flood.hosts;
         for (first_hold, seed) in [MS, 1_500 * MS].into_iter().cycle().zip(1..=2 * share_of(4)) {
-            let flood = Flood { hosts, is_shared, leaves_early: !is_shared, ..FAR };
             let (comes, end) = (SECOND + seed * 37 * MS, 6 * SECOND);
             let mut actors = vec![member(hosts, 0, 0, first_hold), member(hosts, 0, comes, MS)];
             actors.extend(flood.requests(seed, HELD));
@@ -256,13 +265,14 @@ fn nobody_leaves_a_line_that_has_emptied() {
 }
 
 /// A request has 4 s, and finds 80 waiters with quick holds, which wait for `patience`. Its own round trips take 100 ms until
-/// `slow_until`, so it takes the line for hopeless. 80 more come after it, and the holder releases in the last quarter of its time.
-/// Tells whether it is served.
+/// `slow_until`, so it takes the line for hopeless. `later` waiters come after it, and the holder releases in the last quarter of
+/// its time. Tells whether it is served.
 fn slow_waiter_is_served(
     seed: u64,
     leaves_early: bool,
     patience: Wait,
     slow_until: Moment,
+    later: u64,
 ) -> bool {
     let near = Flood { round_trip: MS, leaves_early, ..FAR };
     let slow =
@@ -270,7 +280,7 @@ fn slow_waiter_is_served(
     let mut actors = vec![member(0, 0, 0, 4_100 * MS), slow];
     let earlier = |n: u64| Role { waits: [patience; 2], ..member(1, 0, (300 + 5 * n) * MS, 0) };
     actors.extend((0..80).map(earlier));
-    actors.extend((0..80).map(|n| member(2, 0, (2_000 + 5 * n) * MS, 0)));
+    actors.extend((0..later).map(|n| member(2, 0, (2_000 + 5 * n) * MS, 0)));
     let mut world = near.world(seed, actors, 3 * SECOND);
     world.hosts[near.hosts].crawls = Some([50 * MS; 2]);
     world.run_until(slow_until, has_patient_waiter_got_it);
@@ -283,8 +293,10 @@ fn slow_waiter_is_served(
 #[test]
 fn a_far_waiter_in_a_line_of_near_ones_is_served_unless_it_leaves_early() {
     for seed in 1..=share_of(8) {
-        let is_served = |leaves| slow_waiter_is_served(seed, leaves, Wait::Forever, 6 * SECOND);
-        assert!(is_served(false) && !is_served(true), "seed {seed}");
+        let is_served =
+            |leaves, later| slow_waiter_is_served(seed, leaves, Wait::Forever, 6 * SECOND, later);
+        assert!(is_served(false, 0) && is_served(false, 80), "seed {seed}");
+        assert!(!is_served(true, 80), "seed {seed}");
     }
 }
 
@@ -292,6 +304,24 @@ fn a_far_waiter_in_a_line_of_near_ones_is_served_unless_it_leaves_early() {
 fn a_slow_first_reply_does_not_make_a_line_hopeless() {
     let patience = Wait::For(span(2_500 * MS));
     for seed in 1..=share_of(8) {
-        assert!(slow_waiter_is_served(seed, true, patience, 2 * SECOND), "seed {seed}");
+        assert!(slow_waiter_is_served(seed, true, patience, 2 * SECOND, 80), "seed {seed}");
+    }
+}
+
+/// A far request has 4 s, and finds 8 waiters. 80 more come while it is on its way into the line, which then stands still. The
+/// holder releases shortly before the request's timeout.
+#[test]
+fn waiters_with_later_tickets_cost_a_far_waiter_no_grant() {
+    for (seed, burst_after) in (1..).zip((100..450).step_by(50)) {
+        let near = Flood { round_trip: MS, leaves_early: false, ..FAR };
+        let waits = [Wait::For(span(4 * SECOND)); 2];
+        let far = Role { waits, ..member(near.hosts, 0, SECOND, MS) };
+        let mut actors = vec![member(0, 0, 0, 4_420 * MS), far];
+        actors.extend((0..8).map(|n: u64| member(1, 0, (300 + 5 * n) * MS, 0)));
+        actors.extend((0..80).map(|_| member(2, 0, SECOND + burst_after * MS, 0)));
+        let mut world = near.world(seed, actors, 3 * SECOND);
+        world.hosts[near.hosts].crawls = Some([50 * MS; 2]);
+        world.run_until(6 * SECOND, has_patient_waiter_got_it);
+        assert!(has_patient_waiter_got_it(&world), "the burst came after {burst_after} ms");
     }
 }

@@ -8,10 +8,10 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::inheritance::{Arrived, Heir};
+use super::inheritance::{Arrived, Evidence, Heir};
 use super::io::{Output, Phase};
 use super::line::step_of;
-use super::stage::Rejoin;
+use super::stage::{Rejoin, Stage};
 use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Time};
 
 impl Contender {
@@ -22,10 +22,15 @@ impl Contender {
         if self.wants != next.wants || self.is_mutant(Mutant::NeverInherit) {
             return false;
         }
-        match self.phase() {
-            Phase::Leaving | Phase::Gone => false,
-            Phase::Held => self.may_leave_place(next, arrived) && !self.inheritance.bars(next.id),
-            Phase::Waiting if !self.is_resolved() => true,
+        match &self.stage {
+            Stage::Leaving { .. } | Stage::Gone => false,
+            // The heir would sit out the rest of a back-off, although the foreign member may have gone.
+            Stage::BackingOff(Rejoin::Later(_)) | Stage::BackedOff(_) => false,
+            // A member may be silent, and somebody has to stay and find out. A routine ping is no reason to hold `next` up.
+            Stage::Waiting(waiting) if !waiting.has_met_all || self.is_scanning() => true,
+            Stage::Waiting(_) | Stage::Held(_) => {
+                self.may_leave_place(next, arrived) && !self.inheritance.bars(next.id)
+            }
             _ => self.may_leave_place(next, arrived),
         }
     }
@@ -39,15 +44,43 @@ impl Contender {
             self.id = next.id;
         }
         self.timing = next.timing;
-        // Further heirs may follow, so the wait has no known end.
-        self.gives_up_at = None;
-        self.line.replace_waiter(self.waiter());
+        self.timeout = next.timeout;
         self.reported_place = None;
+        let evidence =
+            if self.is_mutant(Mutant::HeirNeverAsks) { Evidence::Own } else { Evidence::Inherited };
+        self.line.replace_waiter(self.waiter(), evidence);
+        if let Some(waiting) = self.waiting_mut() {
+            waiting.evidence = evidence;
+        }
     }
 
-    /// Tells whether the present request has taken this contender over, and has not joined by itself since.
+    /// Tells whether the present request has taken this contender over from an earlier one.
     pub fn serves_heir(&self) -> bool {
-        self.inheritance.heir.is_some()
+        self.inheritance.has_passed_on()
+    }
+
+    /// Tells whether a new heir is known to have to wait: for silent members, or for the end of an earlier request's ping.
+    pub(crate) fn keeps_heir_waiting(&self) -> bool {
+        self.suspects_silence() || self.inheritance.is_barred()
+    }
+
+    /// Returns the time of progress for a reply of the server, if an heir needs that reply to learn whether the lock is free. An
+    /// acquire may go on for one step after its latest progress. The time is never after the timeout, so the steps cannot add up.
+    pub(crate) fn progress_of_heir(&self, now: Time) -> Option<Time> {
+        self.is_catching_up().then(|| self.gives_up_at().map_or(now, |end| end.min(now)))
+    }
+
+    /// Tells whether an heir has yet to get the reply to a question of its own. See [`Evidence`].
+    pub(super) fn is_catching_up(&self) -> bool {
+        match &self.stage {
+            Stage::Waiting(waiting) => waiting.evidence != Evidence::Own,
+            Stage::InLine => self.line.is_catching_up(),
+            Stage::Joining { .. }
+            | Stage::EnteringLine { .. }
+            | Stage::DrawingTicket
+            | Stage::BackingOff(_) => self.serves_heir(),
+            _ => false,
+        }
     }
 
     /// The place passes on while the requests come in quick succession, and no holder is known. Behind a holder, each request has
@@ -101,5 +134,7 @@ impl Contender {
         }
         self.line.exit(now, false, &mut self.outputs);
         self.line.ticket = heir.ticket;
+        self.reported_place = None;
+        self.outputs.push_back(Output::Unqueued);
     }
 }

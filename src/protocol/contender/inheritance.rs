@@ -39,7 +39,47 @@ pub struct Arrived {
     pub round_trip: Duration,
 }
 
+/// Whose question has shown that others come first. They may have crashed since an earlier request asked, and a crash sends no
+/// message. So an heir asks again at once, and reports no place until then: with a place, it could time out on a free lock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// The present request has asked.
+    #[default]
+    Own,
+    /// An earlier request has asked.
+    Inherited,
+    /// The heir has asked again, and waits for the reply.
+    Requested,
+}
+
+impl Evidence {
+    pub(super) fn note_question(&mut self) {
+        if *self == Self::Inherited {
+            *self = Self::Requested;
+        }
+    }
+
+    /// Records the reply to the latest question. Returns whether that was an heir's first question.
+    pub(super) fn note_reply(&mut self) -> bool {
+        let was_requested = *self == Self::Requested;
+        if was_requested {
+            *self = Self::Own;
+        }
+        was_requested
+    }
+}
+
 impl Inheritance {
+    /// Tells whether the present request is an heir, or was one before it joined as a newcomer.
+    pub(super) fn has_passed_on(&self) -> bool {
+        self.heir.is_some() || self.first_ping > 0
+    }
+
+    /// Returns when the present request came to the connection.
+    pub(super) fn came_at(&self) -> Time {
+        self.heir.map_or(self.taken_at, |heir| heir.came_at)
+    }
+
     /// Tells whether the present request may not use the place, and has to join as a newcomer.
     pub(super) fn is_barred(&self) -> bool {
         self.heir.is_some_and(|heir| !heir.has_place || self.bars(heir.id))
@@ -57,8 +97,7 @@ impl Inheritance {
 
     /// Returns how long before `at` the present request came, and how long before it the request that took the place.
     pub(super) fn gap_and_age(&self, at: Time) -> (Duration, Duration) {
-        let came_at = self.heir.map_or(self.taken_at, |heir| heir.came_at);
-        (at.saturating_sub(came_at), at.saturating_sub(self.taken_at))
+        (at.saturating_sub(self.came_at()), at.saturating_sub(self.taken_at))
     }
 
     /// Records a later waiter that has a connection of its own.
@@ -78,6 +117,6 @@ impl Inheritance {
 impl Hash for Inheritance {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.heir.map(|heir| (heir.id, heir.ticket, heir.has_place)).hash(hasher);
-        self.barrier.hash(hasher);
+        (self.barrier, self.has_passed_on()).hash(hasher);
     }
 }

@@ -443,7 +443,7 @@ impl Contender {
     }
 
     fn time_left(&self, now: Time) -> Option<Duration> {
-        let end = if self.timing.non_blocking { Time::ZERO } else { self.gives_up_at? };
+        let end = if self.timing.non_blocking { Time::ZERO } else { self.gives_up_at()? };
         Some(end.saturating_sub(now))
     }
 }

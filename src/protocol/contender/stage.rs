@@ -2,6 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
+use super::inheritance::Evidence;
 use super::io::Phase;
 use super::reap_scan::{ReapScan, ScanStep};
 use crate::protocol::Time;
@@ -57,6 +58,7 @@ pub(super) enum Stage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waiting {
     pub(super) probe: Probe,
+    pub(super) evidence: Evidence,
     /// The time of the waiter's first ping.
     pub(super) since: Time,
     /// The time of the first ping that some members have not answered.

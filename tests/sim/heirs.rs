@@ -1,0 +1,115 @@
+//! One request on a shared connection is cancelled, and the next one takes over. There is no overload, so the heir must not fare
+//! worse than a request that joins by itself.
+
+use portalock::Wait;
+use portalock::protocol::Mutant;
+
+use crate::agenda::{MS, Moment, SECOND, span};
+use crate::arrivals::{Pace, has_patient_waiter_got_it, member, world};
+use crate::effort::is_brief;
+use crate::faults::Fault;
+use crate::host::Doing;
+use crate::setup::Role;
+use crate::world::World;
+
+/// When the first request comes. The holder and its waiters have queued by then.
+const ASKED: Moment = 3 * SECOND;
+/// For simulated threads that wake late, and sockets that are full for a moment.
+const SLACK: Moment = 50 * MS;
+
+#[derive(Clone, Copy, Debug)]
+struct Scene {
+    round_trip: Moment,
+    /// The waiters on the holder's host.
+    waiters: u64,
+    /// 8 if both requests read, or 0.
+    reads: u64,
+    fencing: bool,
+    cancelled_at: Moment,
+    /// The timeout of the heir, which comes 1 ms before the cancel.
+    timeout: Moment,
+}
+
+impl Scene {
+    /// The cancel meets each stage of the first request: its join, its ping, its way into the line, and the wait.
+    fn all() -> Vec<Self> {
+        let mut scenes = Vec::new();
+        // An heir may outlast its timeout by 250 ms. So a distant one needs a longer timeout for its round trips.
+        for times in [[4, 7], [20, 33], [60, 100], [200, 400]] {
+            let [round_trip, short] = times.map(|time| time * MS);
+            for (waiters, reads) in [(0, 0), (0, 8), (2, 0), (2, 8), (6, 0), (40, 0)] {
+                for step in 1..=16 {
+                    let cancelled_at = ASKED + step * round_trip * 7 / 10;
+                    let fencing = reads == 0 && step % 2 == 0;
+                    for timeout in [short, 700 * MS] {
+                        scenes.push(Self {
+                            round_trip,
+                            waiters,
+                            reads,
+                            fencing,
+                            cancelled_at,
+                            timeout,
+                        });
+                    }
+                }
+            }
+        }
+        scenes.into_iter().step_by(if is_brief() { 7 } else { 1 }).collect()
+    }
+
+    fn world(self, crash: Option<Moment>, mutant: Option<Mutant>) -> World {
+        let request = |starts| Role { fencing: self.fencing, ..member(1, self.reads, starts, MS) };
+        let waits = [Wait::For(span(self.timeout)); 2];
+        let cancel_after = Some(self.cancelled_at - ASKED);
+        let mut actors = vec![
+            member(0, 0, 0, 10 * SECOND),
+            Role { waits, ..request(self.cancelled_at - MS) },
+            Role { pace: Some(Pace { every: 3_600 * SECOND, cancel_after }), ..request(ASKED) },
+        ];
+        actors.extend((0..self.waiters).map(|n| member(0, 0, SECOND + 5 * n * MS, MS)));
+        let mut world = world(1, actors, 10 * SECOND, |setup| {
+            setup.latency = (self.round_trip / 2, self.round_trip / 2);
+            setup.shares[1] = true;
+            setup.leaves_early = false;
+            setup.planned.extend(crash.map(|at| (at, Fault::Crash, 600 * SECOND)));
+            setup.mutant = mutant;
+        });
+        world.start();
+        world
+    }
+
+    /// The holder and its waiters crash just before the heir comes. Returns the time from the cancel to the heir's grant.
+    fn time_to_free_lock(self, mutant: Option<Mutant>) -> Option<Moment> {
+        let mut world = self.world(Some(self.cancelled_at - 2 * MS), mutant);
+        world.run_until(self.cancelled_at + 3 * SECOND, has_patient_waiter_got_it);
+        assert_eq!(world.judge.violation, None, "{self:?}");
+        has_patient_waiter_got_it(&world).then(|| world.now - self.cancelled_at)
+    }
+}
+
+#[test]
+fn an_heir_gets_a_free_lock_soon_even_with_a_short_timeout() {
+    for scene in Scene::all() {
+        let took = scene.time_to_free_lock(None);
+        let most = 5 * scene.round_trip + SLACK;
+        assert!(took.is_some_and(|took| took <= most), "{scene:?}: {took:?}");
+    }
+}
+
+#[test]
+fn an_heir_that_never_asks_times_out_on_a_free_lock() {
+    let fails = |scene: Scene| scene.time_to_free_lock(Some(Mutant::HeirNeverAsks)).is_none();
+    assert!(Scene::all().into_iter().any(fails));
+}
+
+#[test]
+fn an_heir_behind_a_living_holder_times_out_in_time() {
+    for scene in Scene::all() {
+        let mut world = scene.world(None, None);
+        // Like a newcomer, the heir may outlast a short timeout until it knows that it has to wait.
+        let by = scene.cancelled_at + scene.timeout.max(7 * scene.round_trip) + SLACK;
+        world.run_until(by, |_| false);
+        assert_eq!(world.judge.violation, None, "{scene:?}");
+        assert!(matches!(world.actors[1].doing, Doing::Idle(_)), "{scene:?}");
+    }
+}
