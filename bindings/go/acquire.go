@@ -192,8 +192,9 @@ func (c *mutexCore) gateError(status Status) *Error {
 	return newError(status, c.name+" is locked by a goroutine that uses the same Mutex")
 }
 
-// tryEnter passes the gate if no other goroutine uses the Mutex, and returns whether it has passed. It waits only if a
-// cancelled acquire still occupies the gate, because that acquire is about to end.
+// tryEnter passes the gate, the channel at which goroutines take turns, if no other goroutine uses the Mutex. It
+// returns whether it has passed. It waits only if a cancelled acquire still occupies the gate, because that acquire is
+// about to end.
 func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode) (bool, error) {
 	for ctx.Err() == nil {
 		passed, ending := c.passGate(mode)

@@ -192,7 +192,8 @@ module Portalock
     def give_way(places)
       deadline = now + PATIENCE
       loop do
-        # Ask each line twice, because the older job can move from one line to another between two questions.
+        # Ask each line whether it has a job with an earlier turn than this job. Go through the lines twice, because
+        # one pass would miss a job that moves meanwhile into a line that was already asked.
         older = (places * 2).to_h { |place| [line(place).older(@turn), place] }
         # Register with the line again, to show that this job is still alive. Otherwise the line would presume its
         # worker dead, and call the next job.
