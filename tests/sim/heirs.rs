@@ -1,5 +1,4 @@
-//! One request on a shared connection is cancelled, and the next one takes over. There is no overload, so the heir must not fare
-//! worse than a request that joins by itself.
+//! A request on a shared connection is cancelled. The next one joins by itself, or takes over as its heir.
 
 use portalock::Wait;
 use portalock::protocol::Mutant;
@@ -17,8 +16,19 @@ const ASKED: Moment = 3 * SECOND;
 /// For simulated threads that wake late, and sockets that are full for a moment.
 const SLACK: Moment = 50 * MS;
 
+fn cancelled_after(span: Moment, role: Role) -> Role {
+    Role { pace: Some(Pace { every: 3_600 * SECOND, cancel_after: Some(span) }), ..role }
+}
+
+/// Two requests on host 1 that give up just after another one has come `at` this time. The lock then counts as overloaded when
+/// that one gives up too.
+pub fn signs_of_overload(reads: u64, at: Moment) -> [Role; 2] {
+    [at - 10 * MS, at - 5 * MS].map(|starts| cancelled_after(11 * MS, member(1, reads, starts, MS)))
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Scene {
+    is_overloaded: bool,
     round_trip: Moment,
     /// The waiters on the holder's host.
     waiters: u64,
@@ -32,17 +42,18 @@ struct Scene {
 
 impl Scene {
     /// The cancel meets each stage of the first request: its join, its ping, its way into the line, and the wait.
-    fn all() -> Vec<Self> {
+    fn all(is_overloaded: bool) -> Vec<Self> {
         let mut scenes = Vec::new();
         // An heir may outlast its timeout by 250 ms. So a distant one needs a longer timeout for its round trips.
         for times in [[4, 7], [20, 33], [60, 100], [200, 400]] {
             let [round_trip, short] = times.map(|time| time * MS);
             for (waiters, reads) in [(0, 0), (0, 8), (2, 0), (2, 8), (6, 0), (40, 0)] {
                 for step in 1..=16 {
-                    let cancelled_at = ASKED + step * round_trip * 7 / 10;
+                    let cancelled_at = ASKED + 10 * MS + step * round_trip * 7 / 10;
                     let fencing = reads == 0 && step % 2 == 0;
                     for timeout in [short, 700 * MS] {
                         scenes.push(Self {
+                            is_overloaded,
                             round_trip,
                             waiters,
                             reads,
@@ -60,12 +71,16 @@ impl Scene {
     fn world(self, crash: Option<Moment>, mutant: Option<Mutant>) -> World {
         let request = |starts| Role { fencing: self.fencing, ..member(1, self.reads, starts, MS) };
         let waits = [Wait::For(span(self.timeout)); 2];
-        let cancel_after = Some(self.cancelled_at - ASKED);
         let mut actors = vec![
             member(0, 0, 0, 10 * SECOND),
             Role { waits, ..request(self.cancelled_at - MS) },
-            Role { pace: Some(Pace { every: 3_600 * SECOND, cancel_after }), ..request(ASKED) },
+            cancelled_after(self.cancelled_at - ASKED, request(ASKED)),
+            // This request opens the connection.
+            cancelled_after(SECOND / 2, request(2 * SECOND)),
         ];
+        if self.is_overloaded {
+            actors.extend(signs_of_overload(self.reads, ASKED));
+        }
         actors.extend((0..self.waiters).map(|n| member(0, 0, SECOND + 5 * n * MS, MS)));
         let mut world = world(1, actors, 10 * SECOND, |setup| {
             setup.latency = (self.round_trip / 2, self.round_trip / 2);
@@ -88,8 +103,20 @@ impl Scene {
 }
 
 #[test]
+fn without_overload_the_next_request_gets_a_free_lock_in_one_round_trip() {
+    let is_quick = |scene: Scene, mutant| {
+        scene.time_to_free_lock(mutant).is_some_and(|took| took <= scene.round_trip + SLACK)
+    };
+    for scene in Scene::all(false) {
+        assert!(is_quick(scene, None), "{scene:?}");
+    }
+    let mutant = Some(Mutant::InheritWithoutOverload);
+    assert!(!Scene::all(false).into_iter().all(|scene| is_quick(scene, mutant)));
+}
+
+#[test]
 fn an_heir_gets_a_free_lock_soon_even_with_a_short_timeout() {
-    for scene in Scene::all() {
+    for scene in Scene::all(true) {
         let took = scene.time_to_free_lock(None);
         let most = 5 * scene.round_trip + SLACK;
         assert!(took.is_some_and(|took| took <= most), "{scene:?}: {took:?}");
@@ -99,12 +126,12 @@ fn an_heir_gets_a_free_lock_soon_even_with_a_short_timeout() {
 #[test]
 fn an_heir_that_never_asks_times_out_on_a_free_lock() {
     let fails = |scene: Scene| scene.time_to_free_lock(Some(Mutant::HeirNeverAsks)).is_none();
-    assert!(Scene::all().into_iter().any(fails));
+    assert!(Scene::all(true).into_iter().any(fails));
 }
 
 #[test]
 fn an_heir_behind_a_living_holder_times_out_in_time() {
-    for scene in Scene::all() {
+    for scene in Scene::all(true) {
         let mut world = scene.world(None, None);
         // Like a newcomer, the heir may outlast a short timeout until it knows that it has to wait.
         let by = scene.cancelled_at + scene.timeout.max(7 * scene.round_trip) + SLACK;
@@ -112,4 +139,38 @@ fn an_heir_behind_a_living_holder_times_out_in_time() {
         assert_eq!(world.judge.violation, None, "{scene:?}");
         assert!(matches!(world.actors[1].doing, Doing::Idle(_)), "{scene:?}");
     }
+}
+
+/// The holder and its waiters are stopped, and later killed. The heir takes over a reap scan, and a rival asks much later on
+/// a connection of its own. Tells whether the heir is the first to hold the lock.
+fn heir_of_a_scan_goes_first(seed: u64, waiters: u64, reads: u64, mutant: Option<Mutant>) -> bool {
+    let mut actors = vec![
+        member(0, 0, 0, 10 * SECOND),
+        member(1, reads, ASKED + 400 * MS, MS),
+        member(2, 0, ASKED + 2_500 * MS, MS),
+        cancelled_after(600 * MS, member(1, reads, ASKED, MS)),
+    ];
+    actors.extend((0..waiters).map(|n| member(0, 0, SECOND + 5 * n * MS, MS)));
+    let mut world = world(seed, actors, 10 * SECOND, |setup| {
+        setup.shares[1] = true;
+        setup.planned = vec![(ASKED - 20 * MS, Fault::Pause, 600 * SECOND)];
+        setup.mutant = mutant;
+    });
+    world.start();
+    world.run_until(ASKED + 3 * SECOND, |_| false);
+    world.crash(0, false);
+    world.run_until(20 * SECOND, |world| !world.judge.holds.is_empty());
+    world.judge.violation.is_none() && has_patient_waiter_got_it(&world)
+}
+
+#[test]
+fn the_heir_of_a_scan_is_not_overtaken_when_the_silent_members_go() {
+    for (waiters, reads) in [(0, 0), (0, 8), (2, 0), (6, 0)] {
+        for seed in 1..=6 {
+            let goes_first = heir_of_a_scan_goes_first(seed, waiters, reads, None);
+            assert!(goes_first, "{waiters} waiters, reads {reads}/8, seed {seed}");
+        }
+    }
+    let mutant = Some(Mutant::HeirAlwaysRejoins);
+    assert!(!(1..=6).all(|seed| heir_of_a_scan_goes_first(seed, 0, 0, mutant)));
 }

@@ -8,6 +8,7 @@ use crate::arrivals::{Pace, has_patient_waiter_got_it, member, world};
 use crate::dice::Dice;
 use crate::effort::{is_brief, share_of};
 use crate::faults::Fault;
+use crate::heirs::signs_of_overload;
 use crate::scenarios::HELD;
 use crate::setup::Role;
 use crate::world::World;
@@ -209,6 +210,7 @@ fn order_is_kept(
         vec![member(0, 0, 0, 2 * SECOND), Role { pace, ..member(1, reads, 200 * MS, MS) }];
     actors.extend((0..others).map(|n| member(2 + n as usize, 0, (300 + 100 * n) * MS, MS)));
     actors.push(member(1, reads, SECOND, MS));
+    actors.extend(signs_of_overload(reads, 200 * MS));
     let world = world(limit, actors, 2 * SECOND, |setup| {
         setup.hosts = 8;
         setup.shares = vec![true; 8];

@@ -190,3 +190,10 @@ fn trace_of(seed: u64) -> Vec<String> {
     world(seed, None).traced(move |line| send.send(line).unwrap()).run();
     lines.try_iter().collect()
 }
+
+/// Few seeds have an overload, so they would seldom have heirs.
+#[test]
+fn heirs_keep_the_promises_under_all_faults() {
+    let mutant = Some(Mutant::InheritWithoutOverload);
+    assert_eq!(run_many(1, |seed| seed <= share_of(SEEDS / 8), mutant), Ok(()));
+}

@@ -4,15 +4,17 @@
 //! ping, so without heirs the lock would lie free, and no reap scan would ever finish.
 //!
 //! An heir gets the place in the queue only if that hardly changes the order. Otherwise it only waits for the answers to the open
-//! ping, and then joins as a newcomer. Exclusion does not depend on any of this: other members see one waiter that stays.
+//! ping, and then joins as a newcomer, unless nobody came before it. Exclusion does not depend on any of this: other members see
+//! one waiter that stays.
 
 use std::hash::{Hash, Hasher};
 
-use super::inheritance::{Arrived, Evidence, Heir};
+use super::inheritance::{Arrived, Heir, Knowledge};
 use super::io::{Output, Phase};
 use super::line::step_of;
 use super::stage::{Rejoin, Stage};
-use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Time};
+use super::{Contender, HolderId, MemberId, Mode, Mutant, SharedConnectionId, Time};
+use crate::protocol::message::Front;
 
 impl Contender {
     /// Tells whether `next`, which waits on the same shared connection, can take over when the present request gives up. If not,
@@ -27,7 +29,9 @@ impl Contender {
             // The heir would sit out the rest of a back-off, although the foreign member may have gone.
             Stage::BackingOff(Rejoin::Later(_)) | Stage::BackedOff(_) => false,
             // A member may be silent, and somebody has to stay and find out. A routine ping is no reason to hold `next` up.
-            Stage::Waiting(waiting) if !waiting.has_met_all || self.is_scanning() => true,
+            Stage::Waiting(waiting) if !waiting.is_resolved() => {
+                !waiting.has_met_all || self.is_scanning()
+            }
             Stage::Waiting(_) | Stage::Held(_) => {
                 self.may_leave_place(next, arrived) && !self.inheritance.bars(next.id)
             }
@@ -46,11 +50,14 @@ impl Contender {
         self.timing = next.timing;
         self.timeout = next.timeout;
         self.reported_place = None;
-        let evidence =
-            if self.is_mutant(Mutant::HeirNeverAsks) { Evidence::Own } else { Evidence::Inherited };
-        self.line.replace_waiter(self.waiter(), evidence);
+        let knowledge = if self.is_mutant(Mutant::HeirNeverAsks) {
+            Knowledge::Own
+        } else {
+            Knowledge::Inherited
+        };
+        self.line.replace_waiter(self.waiter(), knowledge);
         if let Some(waiting) = self.waiting_mut() {
-            waiting.evidence = evidence;
+            waiting.knowledge = knowledge;
         }
     }
 
@@ -70,10 +77,10 @@ impl Contender {
         self.is_catching_up().then(|| self.gives_up_at().map_or(now, |end| end.min(now)))
     }
 
-    /// Tells whether an heir has yet to get the reply to a question of its own. See [`Evidence`].
+    /// Tells whether an heir has yet to get the reply to a question of its own. See [`Knowledge`].
     pub(super) fn is_catching_up(&self) -> bool {
         match &self.stage {
-            Stage::Waiting(waiting) => waiting.evidence != Evidence::Own,
+            Stage::Waiting(waiting) => waiting.knowledge != Knowledge::Own,
             Stage::InLine => self.line.is_catching_up(),
             Stage::Joining { .. }
             | Stage::EnteringLine { .. }
@@ -125,8 +132,40 @@ impl Contender {
         }
     }
 
+    /// Decides about an heir without a place, once all members have answered. If it is next anyway, it has to stay: a later waiter
+    /// would take the lock while the heir joins again. A writer first calls the line, to learn who waits there.
+    pub(super) fn settle_place(&mut self, now: Time) {
+        if !self.is_heir_next_on_channel() {
+            self.start_anew(now);
+        } else if self.wants == Mode::Shared {
+            self.inheritance.keep_place();
+        } else if self.line.call_unless_awaiting_reply(now, &mut self.outputs) {
+            self.reported_place = None;
+            self.outputs.push_back(Output::Unqueued);
+        }
+    }
+
+    /// Finishes [`settle_place`](Self::settle_place) with the reply to a call. A server that refuses calls has no line.
+    pub(super) fn settle_place_by(&mut self, now: Time, front: Option<Front>) {
+        let Some(heir) = self.inheritance.heir else { return };
+        if !self.is_resolved() || !self.inheritance.is_barred() {
+            return;
+        }
+        if self.is_heir_next_on_channel() && front.is_none_or(|front| heir.precedes(front)) {
+            self.inheritance.keep_place();
+        } else {
+            self.start_anew(now);
+        }
+    }
+
+    fn is_heir_next_on_channel(&self) -> bool {
+        let is_next =
+            |heir: Heir| !self.roster.blocks_successor(&MemberId::Hex(heir.id), self.wants);
+        self.inheritance.heir.is_some_and(is_next) && !self.is_mutant(Mutant::HeirAlwaysRejoins)
+    }
+
     /// Gives up the place and the seat of an earlier request. The heir joins as a newcomer, with its own id and ticket.
-    pub(super) fn start_anew(&mut self, now: Time) {
+    fn start_anew(&mut self, now: Time) {
         let Some(heir) = self.inheritance.start_anew(self.number + 1) else { return };
         self.back_off(Rejoin::As(heir.id));
         if self.has_seat() {

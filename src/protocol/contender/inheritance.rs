@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, Ticket};
+use crate::protocol::message::Front;
 
 /// Decides whether the present request may use the place in the queue that an earlier request has taken.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +31,14 @@ pub(super) struct Heir {
     pub(super) has_place: bool,
 }
 
+impl Heir {
+    /// Tells whether this reply to a call shows that nobody in the line came before the heir.
+    pub(super) fn precedes(self, front: Front) -> bool {
+        let tickets = self.ticket.zip(front.called);
+        front.length == Some(0) || tickets.is_some_and(|(own, called)| own < called.head)
+    }
+}
+
 /// When a request came to a shared connection, in the time of the contender that it may inherit.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrived {
@@ -42,7 +51,7 @@ pub struct Arrived {
 /// Whose question has shown that others come first. They may have crashed since an earlier request asked, and a crash sends no
 /// message. So an heir asks again at once, and reports no place until then: with a place, it could time out on a free lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Evidence {
+pub(super) enum Knowledge {
     /// The present request has asked.
     #[default]
     Own,
@@ -52,7 +61,7 @@ pub(super) enum Evidence {
     Requested,
 }
 
-impl Evidence {
+impl Knowledge {
     pub(super) fn note_question(&mut self) {
         if *self == Self::Inherited {
             *self = Self::Requested;
@@ -103,6 +112,14 @@ impl Inheritance {
     /// Records a later waiter that has a connection of its own.
     pub(super) fn add_barrier(&mut self, id: HolderId) {
         self.barrier = Some(self.barrier.map_or(id, |earlier| earlier.min(id)));
+    }
+
+    /// Lets the heir use the place after all, because no other waiter came before it.
+    pub(super) fn keep_place(&mut self) {
+        let Some(heir) = &mut self.heir else { return };
+        heir.has_place = true;
+        // The barrier may hide later ones, which still have to bar the next heir.
+        self.barrier = self.barrier.map(|barrier| barrier.max(heir.id));
     }
 
     /// Forgets the earlier requests, because the heir joins as a newcomer. Its first ping will have this number. Returns the heir.

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::inheritance::Evidence;
+use super::inheritance::Knowledge;
 use super::io::Phase;
 use super::reap_scan::{ReapScan, ScanStep};
 use crate::protocol::Time;
@@ -58,7 +58,7 @@ pub(super) enum Stage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waiting {
     pub(super) probe: Probe,
-    pub(super) evidence: Evidence,
+    pub(super) knowledge: Knowledge,
     /// The time of the waiter's first ping.
     pub(super) since: Time,
     /// The time of the first ping that some members have not answered.

@@ -80,10 +80,20 @@ fn periods_keep_their_promises() {
     assert!(jobs > 5 * seeds && unused > 2 * seeds, "{jobs} jobs, {unused} unused periods");
 }
 
+/// These worlds have too few requests for an overload, so they would seldom have heirs.
+fn with_heirs(seed: u64, faults: Option<&[Fault]>, _: Option<Slip>) -> Plan {
+    Plan::varied(seed, faults, Some(Slip::Client(Mutant::InheritWithoutOverload)))
+}
+
+#[test]
+fn heirs_keep_the_promises_of_reservations_and_periods() {
+    must_hold(with_heirs, 1, |seed| seed <= share_of(SEEDS / 2));
+}
+
 /// In this seed an heir takes over a membership during a new master's pause, and a try then queues behind the heir.
 #[test]
 fn a_try_behind_an_heir_is_not_refused_in_a_pause() {
-    must_hold(Plan::varied, 435, |seed| seed == 435);
+    must_hold(with_heirs, 435, |seed| seed == 435);
 }
 
 #[test]

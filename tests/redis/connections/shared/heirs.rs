@@ -16,16 +16,26 @@ fn start(lock: &Lock, timeout: Duration) -> Receiver<Result<()>> {
     outcome
 }
 
-/// Cancels a request while the server has not got its join. Returns the next request, once that holds the lock.
+/// Starts three requests, and then `heir`. Cancels the three in their order, which counts as an overload.
+fn start_behind(earlier: &[Lock; 3], heir: &Lock, timeout: Duration) -> Receiver<Result<()>> {
+    let outcomes = earlier.each_ref().map(|lock| start(lock, LONG));
+    let outcome_of_heir = start(heir, timeout);
+    for (lock, outcome) in earlier.iter().zip(outcomes) {
+        lock.cancel();
+        assert_eq!(failure(outcome.recv().unwrap()).status(), Status::Cancelled);
+    }
+    outcome_of_heir
+}
+
+/// Cancels requests while the server has not got their joins. Returns the next request, once that holds the lock.
 fn heir_of(server: &Server, proxy: &Proxy, [first, second]: [LockOptions; 2]) -> Lock {
     let sharing = sharing_client(&proxy.url());
     let opens = sharing.lock("other", first.clone()).unwrap();
     opens.acquire(Wait::For(LONG)).unwrap();
-    let [first, second] = [first, second].map(|options| sharing.lock("job", options).unwrap());
+    let earlier = ["job"; 3].map(|name| sharing.lock(name, first.clone()).unwrap());
+    let second = sharing.lock("job", second).unwrap();
     proxy.hold();
-    let (first_outcome, second_outcome) = (start(&first, LONG), start(&second, LONG));
-    first.cancel();
-    assert_eq!(failure(first_outcome.recv().unwrap()).status(), Status::Cancelled);
+    let second_outcome = start_behind(&earlier, &second, LONG);
     proxy.resume();
     second_outcome.recv().unwrap().unwrap();
     assert_eq!(server.members("job"), 1);
@@ -86,10 +96,10 @@ fn an_heir_says_that_the_server_is_silent() {
     let server = Server::start();
     let proxy = Proxy::before(server.port());
     let sharing = sharing_client(&proxy.url());
-    let [opens, first, second] = ["other", "job", "job"].map(|name| lock(&sharing, name));
+    let [opens, heir, earlier @ ..] =
+        ["other", "job", "job", "job", "job"].map(|name| lock(&sharing, name));
     opens.acquire(Wait::For(LONG)).unwrap();
     proxy.hold();
-    let (_, outcome) = (start(&first, LONG), start(&second, ms(2_000)));
-    first.cancel();
+    let outcome = start_behind(&earlier, &heir, ms(2_000));
     assert_eq!(failure(outcome.recv().unwrap()).status(), Status::Unresponsive);
 }
