@@ -474,7 +474,7 @@ impl<'a> Book<'a> {
                 let [head, first, last] = [who.into(), m, t.into()].map(Ticket);
                 let called = (m > 0).then_some(Called { head, first, last });
                 Input::Called(Some(Front {
-                    length: Some(if self.case.long_line { 5 } else { 2 }),
+                    length: Some(self.case.length_of_line()),
                     seated: message.n.into(),
                     members: 1,
                     called,
@@ -568,10 +568,12 @@ impl<'a> Book<'a> {
     /// `after` is the contender after the input.
     fn effect_of(&self, output: Output, who: u8, after: &Contender) -> Option<Effect> {
         let phase = after.phase();
-        let has_seats = self.case.may_have_line() && self.case.plan(who).wants == Mode::Exclusive;
+        let plan = self.case.plan(who);
+        let has_seats =
+            (self.case.may_have_line() || plan.heirs > 0) && plan.wants == Mode::Exclusive;
         let line = |kind, n: bool| Effect::Command(Message::new(kind, who).count(n.into()));
         Some(match output {
-            // Seats and calls change nothing if the line is always empty.
+            // Seats and calls change nothing if the line is always empty, unless an heir waits for the reply to a call.
             Output::TakeSeat | Output::Call(_) | Output::DropSeat { confirm: false }
                 if !has_seats =>
             {
@@ -591,9 +593,10 @@ impl<'a> Book<'a> {
             Output::AskAlive => line(Kind::AskAlive, false),
             Output::Call(Call { seats, count, cause, come }) => {
                 let (head, until) = come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
-                // No case has enough members to take more seats than a message can name.
+                // No case has enough members to take more seats than a message can name. A call that only counts brings nobody.
+                let seats = if count == 0 { 0 } else { seats.min(15) };
                 let call = Message::new(Kind::Call, (cause == Cause::GaveUp).into())
-                    .count(seats.min(15) as u8)
+                    .count(seats as u8)
                     .stale(count > 1);
                 Effect::Command(call.beside(head as u8).third(until as u8))
             }

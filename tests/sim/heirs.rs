@@ -141,25 +141,29 @@ fn an_heir_behind_a_living_holder_times_out_in_time() {
     }
 }
 
-/// The holder and its waiters are stopped, and later killed. The heir takes over a reap scan, and a rival asks much later on
-/// a connection of its own. Tells whether the heir is the first to hold the lock.
+/// The holder and its waiters are stopped. The heir takes over a reap scan, and a rival asks much later on a
+/// connection of its own. Then the stopped ones are killed, or with an even seed they resume, and the holder releases. Tells
+/// whether the heir holds the lock before the rival.
 fn heir_of_a_scan_goes_first(seed: u64, waiters: u64, reads: u64, mutant: Option<Mutant>) -> bool {
+    let (stopped_at, resumed_at) = (ASKED - 20 * MS, ASKED + 2_500 * MS);
     let mut actors = vec![
-        member(0, 0, 0, 10 * SECOND),
+        member(0, 0, 0, resumed_at),
         member(1, reads, ASKED + 400 * MS, MS),
-        member(2, 0, ASKED + 2_500 * MS, MS),
+        member(2, 0, ASKED + 2 * SECOND, MS),
         cancelled_after(600 * MS, member(1, reads, ASKED, MS)),
     ];
     actors.extend((0..waiters).map(|n| member(0, 0, SECOND + 5 * n * MS, MS)));
     let mut world = world(seed, actors, 10 * SECOND, |setup| {
         setup.shares[1] = true;
-        setup.planned = vec![(ASKED - 20 * MS, Fault::Pause, 600 * SECOND)];
+        setup.planned = vec![(stopped_at, Fault::Pause, resumed_at - stopped_at)];
         setup.mutant = mutant;
     });
     world.start();
-    world.run_until(ASKED + 3 * SECOND, |_| false);
-    world.crash(0, false);
-    world.run_until(20 * SECOND, |world| !world.judge.holds.is_empty());
+    world.run_until(resumed_at - MS, |_| false);
+    if !seed.is_multiple_of(2) {
+        world.crash(0, false);
+    }
+    world.run_until(20 * SECOND, |world| world.judge.holds.range(1..=2).next().is_some());
     world.judge.violation.is_none() && has_patient_waiter_got_it(&world)
 }
 
@@ -173,4 +177,31 @@ fn the_heir_of_a_scan_is_not_overtaken_when_the_silent_members_go() {
     }
     let mutant = Some(Mutant::HeirAlwaysRejoins);
     assert!(!(1..=6).all(|seed| heir_of_a_scan_goes_first(seed, 0, 0, mutant)));
+}
+
+/// The holder vanishes, and the heir takes over a reap scan. Six later writers fill the seats and form a line. With `has_earlier`,
+/// one more came just before the heir, which then has to join again.
+#[test]
+fn the_heir_of_a_scan_comes_before_a_line_of_later_writers() {
+    for (seed, has_earlier) in (1..=12).zip([false, true].into_iter().cycle()) {
+        let mut actors = vec![
+            member(0, 0, 0, 10 * SECOND),
+            member(1, 0, ASKED + 400 * MS, MS),
+            cancelled_after(700 * MS, member(1, 0, ASKED, MS)),
+        ];
+        actors.extend((0..6).map(|n| member(2, 0, ASKED + SECOND + n * 50 * MS, SECOND)));
+        if has_earlier {
+            actors.push(member(3, 0, ASKED + 200 * MS, SECOND));
+        }
+        let mut world = world(seed, actors, 10 * SECOND, |setup| {
+            setup.shares[1] = true;
+            setup.planned = vec![(ASKED - 20 * MS, Fault::Vanish, 600 * SECOND)];
+        });
+        world.start();
+        world.run_until(30 * SECOND, has_patient_waiter_got_it);
+        assert_eq!(world.judge.violation, None, "seed {seed}");
+        assert!(has_patient_waiter_got_it(&world), "seed {seed}");
+        // The heir's own section begins only when its thread wakes.
+        assert_eq!(world.stats.sections, 1 + u64::from(has_earlier), "seed {seed}");
+    }
 }

@@ -4,7 +4,7 @@
 //! ping, so without heirs the lock would lie free, and no reap scan would ever finish.
 //!
 //! An heir gets the place in the queue only if that hardly changes the order. Otherwise it only waits for the answers to the open
-//! ping, and then joins as a newcomer, unless nobody came before it. Exclusion does not depend on any of this: other members see
+//! ping, and then joins as a newcomer if it would overtake anybody. Exclusion does not depend on any of this: other members see
 //! one waiter that stays.
 
 use std::hash::{Hash, Hasher};
@@ -132,36 +132,40 @@ impl Contender {
         }
     }
 
-    /// Decides about an heir without a place, once all members have answered. If it is next anyway, it has to stay: a later waiter
-    /// would take the lock while the heir joins again. A writer first calls the line, to learn who waits there.
+    /// Decides about an heir without a place, once all members have answered. If it overtakes nobody, it stays: a later waiter
+    /// could take the lock while the heir joins again. A writer first asks who waits in the line.
     pub(super) fn settle_place(&mut self, now: Time) {
-        if !self.is_heir_next_on_channel() {
+        if self.heir_would_overtake() {
             self.start_anew(now);
         } else if self.wants == Mode::Shared {
             self.inheritance.keep_place();
-        } else if self.line.call_unless_awaiting_reply(now, &mut self.outputs) {
+        } else if !self.line.awaits_reply() {
+            self.line.count(now, &mut self.outputs);
             self.reported_place = None;
             self.outputs.push_back(Output::Unqueued);
         }
     }
 
-    /// Finishes [`settle_place`](Self::settle_place) with the reply to a call. A server that refuses calls has no line.
+    /// Finishes [`settle_place`](Self::settle_place) with the reply to its question. A server that refuses calls has no line.
     pub(super) fn settle_place_by(&mut self, now: Time, front: Option<Front>) {
         let Some(heir) = self.inheritance.heir else { return };
-        if !self.is_resolved() || !self.inheritance.is_barred() {
+        let is_counted = self.line.has_counted() && !self.line.awaits_reply();
+        if !is_counted || !self.is_resolved() || !self.inheritance.is_barred() {
             return;
         }
-        if self.is_heir_next_on_channel() && front.is_none_or(|front| heir.precedes(front)) {
+        if !self.heir_would_overtake() && front.is_none_or(|front| heir.precedes(front)) {
             self.inheritance.keep_place();
         } else {
             self.start_anew(now);
         }
     }
 
-    fn is_heir_next_on_channel(&self) -> bool {
-        let is_next =
-            |heir: Heir| !self.roster.blocks_successor(&MemberId::Hex(heir.id), self.wants);
-        self.inheritance.heir.is_some_and(is_next) && !self.is_mutant(Mutant::HeirAlwaysRejoins)
+    /// Tells whether the heir would overtake a waiter on the lock channel if it kept the place.
+    fn heir_would_overtake(&self) -> bool {
+        let Some(heir) = self.inheritance.heir else { return false };
+        let [place, heir] = [self.id, heir.id].map(MemberId::Hex);
+        self.roster.has_waiter_between(&place, &heir, self.wants)
+            || self.is_mutant(Mutant::HeirAlwaysRejoins)
     }
 
     /// Gives up the place and the seat of an earlier request. The heir joins as a newcomer, with its own id and ticket.
@@ -173,6 +177,7 @@ impl Contender {
         }
         self.line.exit(now, false, &mut self.outputs);
         self.line.ticket = heir.ticket;
+        self.joins_at(now);
         self.reported_place = None;
         self.outputs.push_back(Output::Unqueued);
     }

@@ -49,7 +49,7 @@ pub struct Arrived {
 }
 
 /// Whose question has shown that others come first. They may have crashed since an earlier request asked, and a crash sends no
-/// message. So an heir asks again at once, and reports no place until then: with a place, it could time out on a free lock.
+/// message. So an heir reports no place until it has asked again: with a place, it could time out on a free lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Knowledge {
     /// The present request has asked.
@@ -114,7 +114,7 @@ impl Inheritance {
         self.barrier = Some(self.barrier.map_or(id, |earlier| earlier.min(id)));
     }
 
-    /// Lets the heir use the place after all, because no other waiter came before it.
+    /// Lets the heir use the place after all, because it overtakes nobody.
     pub(super) fn keep_place(&mut self) {
         let Some(heir) = &mut self.heir else { return };
         heir.has_place = true;
