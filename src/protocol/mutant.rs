@@ -192,8 +192,6 @@ pub enum Mutant {
     InheritAnyPlace,
     /// An heir relies on the answers that an earlier request has got, although those members may have crashed since.
     HeirNeverAsks,
-    /// An heir without a place joins again even if it would overtake nobody. A later waiter then takes the lock.
-    HeirAlwaysRejoins,
     /// Lets a request inherit without any sign of overload. That is safe, but can be slower than a join of its own.
     InheritWithoutOverload,
     /// Gives a waiter its heir's id without a new join, although all members know it by the earlier id.

@@ -128,19 +128,6 @@ impl Roster {
         self.blocked_by(|id| self.stamp(id), me, mode) != Blocked::No
     }
 
-    /// Tells whether a member comes after `first`, but before `successor`, which waits on the same shared connection.
-    pub(super) fn has_waiter_between(
-        &self,
-        first: &MemberId,
-        successor: &MemberId,
-        mode: Mode,
-    ) -> bool {
-        self.entries.iter().any(|(id, standing)| {
-            stands_before(id, standing, first, mode) == Blocked::No
-                && stands_before(self.stamp(id), standing, successor, mode) != Blocked::No
-        })
-    }
-
     fn blocked_by<'a>(
         &'a self,
         stamp: impl Fn(&'a MemberId) -> &'a MemberId,

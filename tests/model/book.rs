@@ -259,14 +259,14 @@ impl<'a> Book<'a> {
         Heir::ALL.map(|heir| {
             heir.number <= self.case.plan(who).heirs
                 && !keeps_grant
-                && contender.may_leave_to(&self.new_contender(who, heir.number), heir.arrived())
+                && contender.may_leave_to(&self.new_contender(who, heir.number), Heir::ARRIVED)
         })
     }
 
     /// Does what `Membership::leave_to` does.
     fn leave_to(&mut self, actor: Actor, who: u8, heir: Heir) -> Reaction {
         let (mut contender, before) = self.contenders[actor as usize].clone();
-        contender.leave_to(&self.new_contender(who, heir.number), heir.arrived());
+        contender.leave_to(&self.new_contender(who, heir.number), Heir::ARRIVED);
         let from = self.effects.len() as u32;
         let mut hold = hold::of(self.case, who, self.timing());
         if let (Some(hold), Some(mut before)) = (&mut hold, before) {
@@ -386,27 +386,21 @@ impl<'a> Book<'a> {
     fn audit(&self, one: &Contender, known: Actor, me: u8) {
         let other = &self.contenders[known as usize].0;
         let mut heirs = Vec::new();
-        for is_late in [false, true] {
+        if self.case.plan(me).heirs > 0 {
             // This heir comes after all that either contender may have had.
-            let heir = Heir { number: MAX_HEIRS + 1, is_late };
+            let heir = Heir { number: MAX_HEIRS + 1 };
             let next = self.new_contender(me, heir.number);
-            if self.case.plan(me).heirs > 0 {
-                let is_allowed = one.may_leave_to(&next, heir.arrived());
-                assert_eq!(
-                    is_allowed,
-                    other.may_leave_to(&next, heir.arrived()),
-                    "{one:?} {other:?}"
-                );
-                if is_allowed {
-                    heirs.push(Stimulus::LeaveTo(heir));
-                }
+            let is_allowed = one.may_leave_to(&next, Heir::ARRIVED);
+            assert_eq!(is_allowed, other.may_leave_to(&next, Heir::ARRIVED), "{one:?} {other:?}");
+            if is_allowed {
+                heirs.push(Stimulus::LeaveTo(heir));
             }
         }
         let told = |contender: &Contender, stimulus| {
             let mut after = contender.clone();
             match stimulus {
                 Stimulus::LeaveTo(heir) => {
-                    after.leave_to(&self.new_contender(me, heir.number), heir.arrived());
+                    after.leave_to(&self.new_contender(me, heir.number), Heir::ARRIVED);
                 }
                 _ => after.handle(Time::ZERO, self.input(contender, me, stimulus)),
             }
@@ -474,7 +468,7 @@ impl<'a> Book<'a> {
                 let [head, first, last] = [who.into(), m, t.into()].map(Ticket);
                 let called = (m > 0).then_some(Called { head, first, last });
                 Input::Called(Some(Front {
-                    length: Some(self.case.length_of_line()),
+                    length: Some(if self.case.long_line { 5 } else { 2 }),
                     seated: message.n.into(),
                     members: 1,
                     called,
@@ -568,12 +562,10 @@ impl<'a> Book<'a> {
     /// `after` is the contender after the input.
     fn effect_of(&self, output: Output, who: u8, after: &Contender) -> Option<Effect> {
         let phase = after.phase();
-        let plan = self.case.plan(who);
-        let has_seats =
-            (self.case.may_have_line() || plan.heirs > 0) && plan.wants == Mode::Exclusive;
+        let has_seats = self.case.may_have_line() && self.case.plan(who).wants == Mode::Exclusive;
         let line = |kind, n: bool| Effect::Command(Message::new(kind, who).count(n.into()));
         Some(match output {
-            // Seats and calls change nothing if the line is always empty, unless an heir waits for the reply to a call.
+            // Seats and calls change nothing if the line is always empty.
             Output::TakeSeat | Output::Call(_) | Output::DropSeat { confirm: false }
                 if !has_seats =>
             {
@@ -593,10 +585,9 @@ impl<'a> Book<'a> {
             Output::AskAlive => line(Kind::AskAlive, false),
             Output::Call(Call { seats, count, cause, come }) => {
                 let (head, until) = come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
-                // No case has enough members to take more seats than a message can name. A call that only counts brings nobody.
-                let seats = if count == 0 { 0 } else { seats.min(15) };
+                // No case has enough members to take more seats than a message can name.
                 let call = Message::new(Kind::Call, (cause == Cause::GaveUp).into())
-                    .count(seats as u8)
+                    .count(seats.min(15) as u8)
                     .stale(count > 1);
                 Effect::Command(call.beside(head as u8).third(until as u8))
             }

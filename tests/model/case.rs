@@ -303,17 +303,6 @@ impl Case {
         self.expects_line || members > self.channel_waiters as usize + 1
     }
 
-    /// Returns the length that the reply to a call reports.
-    pub fn length_of_line(&self) -> u32 {
-        if self.long_line {
-            5
-        } else if self.may_have_line() {
-            2
-        } else {
-            0
-        }
-    }
-
     pub fn expecting_turn(self) -> Self {
         Self { expects_turn: true, ..self.named("expecting a turn") }
     }

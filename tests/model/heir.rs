@@ -21,28 +21,17 @@ pub const MAX_HEIRS: u8 = 2;
 pub struct Heir {
     /// 1 for the first heir of an acquire.
     pub number: u8,
-    /// Whether it came so long after the request before it that it can inherit only the open ping.
-    pub is_late: bool,
 }
 
 impl Heir {
-    pub const ALL: [Self; 2 * MAX_HEIRS as usize] = [
-        Self { number: 1, is_late: false },
-        Self { number: 1, is_late: true },
-        Self { number: 2, is_late: false },
-        Self { number: 2, is_late: true },
-    ];
+    pub const ALL: [Self; MAX_HEIRS as usize] = [Self { number: 1 }, Self { number: 2 }];
+
+    /// The hash of a contender leaves out when earlier requests came, so those times must not matter. Zero is after none of them.
+    pub const ARRIVED: Arrived = Arrived { at: Time::ZERO, round_trip: Time::ZERO };
 
     /// Returns its index in [`ALL`](Self::ALL).
     pub fn code(self) -> u8 {
-        (self.number - 1) * 2 + u8::from(self.is_late)
-    }
-
-    /// The hash of a contender leaves out when earlier requests came, so those times must not matter. Zero is after none of them,
-    /// and the time of a late heir is long after all of them.
-    pub fn arrived(self) -> Arrived {
-        let days = if self.is_late { u64::from(self.number) } else { 0 };
-        Arrived { at: Time::from_secs(days * 86_400), round_trip: Time::ZERO }
+        self.number - 1
     }
 }
 

@@ -202,7 +202,7 @@ impl World {
         }
     }
 
-    pub fn crash(&mut self, host: usize, vanishes: bool) {
+    fn crash(&mut self, host: usize, vanishes: bool) {
         for conn in self.conns_of(host) {
             if vanishes {
                 let kept = self.dice.index(self.network[conn].up.len() + 1);

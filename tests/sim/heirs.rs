@@ -141,67 +141,49 @@ fn an_heir_behind_a_living_holder_times_out_in_time() {
     }
 }
 
-/// The holder and its waiters are stopped. The heir takes over a reap scan, and a rival asks much later on a
-/// connection of its own. Then the stopped ones are killed, or with an even seed they resume, and the holder releases. Tells
-/// whether the heir holds the lock before the rival.
-fn heir_of_a_scan_goes_first(seed: u64, waiters: u64, reads: u64, mutant: Option<Mutant>) -> bool {
-    let (stopped_at, resumed_at) = (ASKED - 20 * MS, ASKED + 2_500 * MS);
-    let mut actors = vec![
-        member(0, 0, 0, resumed_at),
-        member(1, reads, ASKED + 400 * MS, MS),
-        member(2, 0, ASKED + 2 * SECOND, MS),
-        cancelled_after(600 * MS, member(1, reads, ASKED, MS)),
-    ];
-    actors.extend((0..waiters).map(|n| member(0, 0, SECOND + 5 * n * MS, MS)));
+/// A writer's host, when it comes, and when it is cancelled, in milliseconds. Hosts 1 and 2 have a shared connection each.
+type Writer = (usize, u64, Option<u64>);
+
+/// The holder is stopped while these writers come. Tells whether those that stay get the lock in their order.
+fn order_is_kept_behind_a_silent_holder(seed: u64, writers: &[Writer]) -> bool {
+    let mut actors = vec![member(0, 0, 0, ASKED + 2_800 * MS)];
+    let mut staying = Vec::new();
+    for &(host, comes, cancelled) in writers {
+        let role = member(host, 0, ASKED + comes * MS, 100 * MS);
+        match cancelled {
+            Some(at) => actors.push(cancelled_after((at - comes) * MS, role)),
+            None => {
+                staying.push(actors.len());
+                actors.push(role);
+            }
+        }
+    }
     let mut world = world(seed, actors, 10 * SECOND, |setup| {
-        setup.shares[1] = true;
-        setup.planned = vec![(stopped_at, Fault::Pause, resumed_at - stopped_at)];
-        setup.mutant = mutant;
+        setup.shares[1..=2].fill(true);
+        setup.planned = vec![(ASKED - 50 * MS, Fault::Pause, 1_500 * MS)];
     });
     world.start();
-    world.run_until(resumed_at - MS, |_| false);
-    if !seed.is_multiple_of(2) {
-        world.crash(0, false);
-    }
-    world.run_until(20 * SECOND, |world| world.judge.holds.range(1..=2).next().is_some());
-    world.judge.violation.is_none() && has_patient_waiter_got_it(&world)
+    staying.into_iter().all(|actor| {
+        world.run_until(20 * SECOND, |world| world.judge.holds.range(actor..).next().is_some());
+        world.judge.violation.is_none() && world.judge.holds.contains_key(&actor)
+    })
 }
 
 #[test]
-fn the_heir_of_a_scan_is_not_overtaken_when_the_silent_members_go() {
-    for (waiters, reads) in [(0, 0), (0, 8), (2, 0), (6, 0)] {
+fn a_request_that_gives_up_during_a_scan_changes_no_order() {
+    let scenes: [&[Writer]; 3] = [
+        // No other member can see the third writer, which waits within its connection.
+        &[(2, 0, None), (1, 100, Some(700)), (2, 200, None), (1, 400, None)],
+        &[(1, 0, Some(800)), (2, 100, Some(850)), (1, 200, None), (2, 400, None)],
+        // The later writers fill the seats, and form a line.
+        &[(1, 0, Some(700)), (3, 200, None), (1, 400, None), (3, 1_000, None), (3, 1_100, None)],
+    ];
+    for writers in scenes {
         for seed in 1..=6 {
-            let goes_first = heir_of_a_scan_goes_first(seed, waiters, reads, None);
-            assert!(goes_first, "{waiters} waiters, reads {reads}/8, seed {seed}");
+            assert!(
+                order_is_kept_behind_a_silent_holder(seed, writers),
+                "{writers:?}, seed {seed}"
+            );
         }
-    }
-    let mutant = Some(Mutant::HeirAlwaysRejoins);
-    assert!(!(1..=6).all(|seed| heir_of_a_scan_goes_first(seed, 0, 0, mutant)));
-}
-
-/// The holder vanishes, and the heir takes over a reap scan. Six later writers fill the seats and form a line. With `has_earlier`,
-/// one more came just before the heir, which then has to join again.
-#[test]
-fn the_heir_of_a_scan_comes_before_a_line_of_later_writers() {
-    for (seed, has_earlier) in (1..=12).zip([false, true].into_iter().cycle()) {
-        let mut actors = vec![
-            member(0, 0, 0, 10 * SECOND),
-            member(1, 0, ASKED + 400 * MS, MS),
-            cancelled_after(700 * MS, member(1, 0, ASKED, MS)),
-        ];
-        actors.extend((0..6).map(|n| member(2, 0, ASKED + SECOND + n * 50 * MS, SECOND)));
-        if has_earlier {
-            actors.push(member(3, 0, ASKED + 200 * MS, SECOND));
-        }
-        let mut world = world(seed, actors, 10 * SECOND, |setup| {
-            setup.shares[1] = true;
-            setup.planned = vec![(ASKED - 20 * MS, Fault::Vanish, 600 * SECOND)];
-        });
-        world.start();
-        world.run_until(30 * SECOND, has_patient_waiter_got_it);
-        assert_eq!(world.judge.violation, None, "seed {seed}");
-        assert!(has_patient_waiter_got_it(&world), "seed {seed}");
-        // The heir's own section begins only when its thread wakes.
-        assert_eq!(world.stats.sections, 1 + u64::from(has_earlier), "seed {seed}");
     }
 }

@@ -1,11 +1,10 @@
 //! On a shared connection, the next request can take over the contender of a request that gives up. That request is its *heir*.
 //!
 //! Under overload, each request reaches the front of its connection's queue just before it gives up. It has no time to join and
-//! ping, so without heirs the lock would lie free, and no reap scan would ever finish.
+//! ping, so without heirs the lock would lie free.
 //!
-//! An heir gets the place in the queue only if that hardly changes the order. Otherwise it only waits for the answers to the open
-//! ping, and then joins as a newcomer if it would overtake anybody. Exclusion does not depend on any of this: other members see
-//! one waiter that stays.
+//! A request inherits only if that hardly changes the order. Exclusion does not depend on any of this: other members see one waiter
+//! that stays.
 
 use std::hash::{Hash, Hasher};
 
@@ -13,37 +12,50 @@ use super::inheritance::{Arrived, Heir, Knowledge};
 use super::io::{Output, Phase};
 use super::line::step_of;
 use super::stage::{Rejoin, Stage};
-use super::{Contender, HolderId, MemberId, Mode, Mutant, SharedConnectionId, Time};
-use crate::protocol::message::Front;
+use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Time};
 
 impl Contender {
     /// Tells whether `next`, which waits on the same shared connection, can take over when the present request gives up. If not,
     /// this contender has to leave, and `next` has to join by itself. A grant passes on only if the program has not got it, which
     /// the caller has to check.
     pub fn may_leave_to(&self, next: &Self, arrived: Arrived) -> bool {
-        if self.wants != next.wants || self.is_mutant(Mutant::NeverInherit) {
-            return false;
-        }
-        match &self.stage {
+        let is_of_use = match &self.stage {
             Stage::Leaving { .. } | Stage::Gone => false,
             // The heir would sit out the rest of a back-off, although the foreign member may have gone.
             Stage::BackingOff(Rejoin::Later(_)) | Stage::BackedOff(_) => false,
-            // A member may be silent, and somebody has to stay and find out. A routine ping is no reason to hold `next` up.
+            // A repeated ping has emptied the roster, which hides a known holder.
             Stage::Waiting(waiting) if !waiting.is_resolved() => {
-                !waiting.has_met_all || self.is_scanning()
+                !waiting.has_met_all && !self.is_scanning()
             }
-            Stage::Waiting(_) | Stage::Held(_) => {
-                self.may_leave_place(next, arrived) && !self.inheritance.bars(next.id)
-            }
-            _ => self.may_leave_place(next, arrived),
-        }
+            _ => true,
+        };
+        is_of_use
+            && self.can_serve(next)
+            && self.may_leave_place(next, arrived)
+            && !self.inheritance.bars(next.id)
+    }
+
+    /// Tells whether the contender should be [abandoned](Self::abandon) if it has no heir, because a member that blocks `next` may be
+    /// silent. Under overload no request stays long enough to suspect that, so an unanswered first ping is reason enough.
+    pub(crate) fn may_scan_for(&self, next: &Self, is_overloaded: bool) -> bool {
+        let is_first_ping = self.waiting().is_some_and(|waiting| !waiting.has_met_all);
+        self.can_serve(next) && (self.suspects_silence() || is_overloaded && is_first_ping)
+    }
+
+    fn can_serve(&self, next: &Self) -> bool {
+        self.wants == next.wants && !self.is_mutant(Mutant::NeverInherit)
+    }
+
+    /// Keeps the member on the lock channel without a request, until all others have answered or are reaped. It gets no grant.
+    pub(crate) fn abandon(&mut self) {
+        self.is_abandoned = true;
+        self.timeout = None;
     }
 
     /// Goes on waiting for `next`, with its timing. Call this only if [`may_leave_to`](Self::may_leave_to) allows it.
     pub fn leave_to(&mut self, next: &Self, arrived: Arrived) {
-        let has_place = self.may_leave_place(next, arrived) && !self.inheritance.is_barred();
         self.inheritance.heir =
-            Some(Heir { id: next.id, ticket: next.ticket(), came_at: arrived.at, has_place });
+            Some(Heir { id: next.id, ticket: next.ticket(), came_at: arrived.at });
         if self.is_resolved() && self.is_mutant(Mutant::HeirChangesId) {
             self.id = next.id;
         }
@@ -61,16 +73,6 @@ impl Contender {
         }
     }
 
-    /// Tells whether the present request has taken this contender over from an earlier one.
-    pub fn serves_heir(&self) -> bool {
-        self.inheritance.has_passed_on()
-    }
-
-    /// Tells whether a new heir is known to have to wait: for silent members, or for the end of an earlier request's ping.
-    pub(crate) fn keeps_heir_waiting(&self) -> bool {
-        self.suspects_silence() || self.inheritance.is_barred()
-    }
-
     /// Returns the time of progress for a reply of the server, if an heir needs that reply to learn whether the lock is free. An
     /// acquire may go on for one step after its latest progress. The time is never after the timeout, so the steps cannot add up.
     pub(crate) fn progress_of_heir(&self, now: Time) -> Option<Time> {
@@ -85,7 +87,7 @@ impl Contender {
             Stage::Joining { .. }
             | Stage::EnteringLine { .. }
             | Stage::DrawingTicket
-            | Stage::BackingOff(_) => self.serves_heir(),
+            | Stage::BackingOff(_) => self.inheritance.has_passed_on(),
             _ => false,
         }
     }
@@ -132,44 +134,9 @@ impl Contender {
         }
     }
 
-    /// Decides about an heir without a place, once all members have answered. If it overtakes nobody, it stays: a later waiter
-    /// could take the lock while the heir joins again. A writer first asks who waits in the line.
-    pub(super) fn settle_place(&mut self, now: Time) {
-        if self.heir_would_overtake() {
-            self.start_anew(now);
-        } else if self.wants == Mode::Shared {
-            self.inheritance.keep_place();
-        } else if !self.line.awaits_reply() {
-            self.line.count(now, &mut self.outputs);
-            self.reported_place = None;
-            self.outputs.push_back(Output::Unqueued);
-        }
-    }
-
-    /// Finishes [`settle_place`](Self::settle_place) with the reply to its question. A server that refuses calls has no line.
-    pub(super) fn settle_place_by(&mut self, now: Time, front: Option<Front>) {
-        let Some(heir) = self.inheritance.heir else { return };
-        let is_counted = self.line.has_counted() && !self.line.awaits_reply();
-        if !is_counted || !self.is_resolved() || !self.inheritance.is_barred() {
-            return;
-        }
-        if !self.heir_would_overtake() && front.is_none_or(|front| heir.precedes(front)) {
-            self.inheritance.keep_place();
-        } else {
-            self.start_anew(now);
-        }
-    }
-
-    /// Tells whether the heir would overtake a waiter on the lock channel if it kept the place.
-    fn heir_would_overtake(&self) -> bool {
-        let Some(heir) = self.inheritance.heir else { return false };
-        let [place, heir] = [self.id, heir.id].map(MemberId::Hex);
-        self.roster.has_waiter_between(&place, &heir, self.wants)
-            || self.is_mutant(Mutant::HeirAlwaysRejoins)
-    }
-
-    /// Gives up the place and the seat of an earlier request. The heir joins as a newcomer, with its own id and ticket.
-    fn start_anew(&mut self, now: Time) {
+    /// Gives up the place and the seat of an earlier request, because the heir has met a waiter that it may not pass. It joins as a
+    /// newcomer, with its own id and ticket.
+    pub(super) fn start_anew(&mut self, now: Time) {
         let Some(heir) = self.inheritance.start_anew(self.number + 1) else { return };
         self.back_off(Rejoin::As(heir.id));
         if self.has_seat() {

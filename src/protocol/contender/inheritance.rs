@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, Ticket};
-use crate::protocol::message::Front;
 
 /// Decides whether the present request may use the place in the queue that an earlier request has taken.
 #[derive(Clone, Debug, Default)]
@@ -27,16 +26,6 @@ pub(super) struct Heir {
     pub(super) id: HolderId,
     pub(super) ticket: Option<Ticket>,
     pub(super) came_at: Time,
-    /// Whether the request has inherited the place, and not only the open ping.
-    pub(super) has_place: bool,
-}
-
-impl Heir {
-    /// Tells whether this reply to a call shows that nobody in the line came before the heir.
-    pub(super) fn precedes(self, front: Front) -> bool {
-        let tickets = self.ticket.zip(front.called);
-        front.length == Some(0) || tickets.is_some_and(|(own, called)| own < called.head)
-    }
 }
 
 /// When a request came to a shared connection, in the time of the contender that it may inherit.
@@ -91,7 +80,7 @@ impl Inheritance {
 
     /// Tells whether the present request may not use the place, and has to join as a newcomer.
     pub(super) fn is_barred(&self) -> bool {
-        self.heir.is_some_and(|heir| !heir.has_place || self.bars(heir.id))
+        self.heir.is_some_and(|heir| self.bars(heir.id))
     }
 
     /// Tells whether an heir with this id would pass a waiter that has a connection of its own.
@@ -114,14 +103,6 @@ impl Inheritance {
         self.barrier = Some(self.barrier.map_or(id, |earlier| earlier.min(id)));
     }
 
-    /// Lets the heir use the place after all, because it overtakes nobody.
-    pub(super) fn keep_place(&mut self) {
-        let Some(heir) = &mut self.heir else { return };
-        heir.has_place = true;
-        // The barrier may hide later ones, which still have to bar the next heir.
-        self.barrier = self.barrier.map(|barrier| barrier.max(heir.id));
-    }
-
     /// Forgets the earlier requests, because the heir joins as a newcomer. Its first ping will have this number. Returns the heir.
     pub(super) fn start_anew(&mut self, first_ping: u32) -> Option<Heir> {
         let heir = self.heir?;
@@ -133,7 +114,7 @@ impl Inheritance {
 /// The hash is for the explorer (`tests/model`), and leaves out the times and the number of the ping.
 impl Hash for Inheritance {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.heir.map(|heir| (heir.id, heir.ticket, heir.has_place)).hash(hasher);
+        self.heir.map(|heir| (heir.id, heir.ticket)).hash(hasher);
         (self.barrier, self.has_passed_on()).hash(hasher);
     }
 }
