@@ -23,7 +23,8 @@ fn cancelled_after(span: Moment, role: Role) -> Role {
 /// Two requests on host 1 that give up just after another one has come `at` this time. The lock then counts as overloaded when
 /// that one gives up too.
 pub fn signs_of_overload(reads: u64, at: Moment) -> [Role; 2] {
-    [at - 10 * MS, at - 5 * MS].map(|starts| cancelled_after(11 * MS, member(1, reads, starts, MS)))
+    [(at - MS / 2, MS), (at - MS / 4, 3 * MS)]
+        .map(|(starts, span)| cancelled_after(span, member(1, reads, starts, MS)))
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +46,7 @@ impl Scene {
     fn all(is_overloaded: bool) -> Vec<Self> {
         let mut scenes = Vec::new();
         // An heir may outlast its timeout by 250 ms. So a distant one needs a longer timeout for its round trips.
-        for times in [[4, 7], [20, 33], [60, 100], [200, 400]] {
+        for times in [[6, 10], [20, 33], [60, 100], [200, 400]] {
             let [round_trip, short] = times.map(|time| time * MS);
             for (waiters, reads) in [(0, 0), (0, 8), (2, 0), (2, 8), (6, 0), (40, 0)] {
                 for step in 1..=16 {
@@ -102,23 +103,26 @@ impl Scene {
     }
 }
 
+/// The cancelled request is in the line, or on its way there.
 #[test]
 fn without_overload_the_next_request_gets_a_free_lock_in_one_round_trip() {
     let is_quick = |scene: Scene, mutant| {
         scene.time_to_free_lock(mutant).is_some_and(|took| took <= scene.round_trip + SLACK)
     };
-    for scene in Scene::all(false) {
+    let scenes = || Scene::all(false).into_iter().filter(|scene| scene.waiters >= 6);
+    for scene in scenes() {
         assert!(is_quick(scene, None), "{scene:?}");
     }
     let mutant = Some(Mutant::InheritWithoutOverload);
-    assert!(!Scene::all(false).into_iter().all(|scene| is_quick(scene, mutant)));
+    assert!(!scenes().all(|scene| is_quick(scene, mutant)));
 }
 
 #[test]
 fn an_heir_gets_a_free_lock_soon_even_with_a_short_timeout() {
     for scene in Scene::all(true) {
         let took = scene.time_to_free_lock(None);
-        let most = 5 * scene.round_trip + SLACK;
+        // On the lock channel, the heir notices the crash by its next count. The third waiter counts every 60 ms.
+        let most = 60 * MS + 5 * scene.round_trip + SLACK;
         assert!(took.is_some_and(|took| took <= most), "{scene:?}: {took:?}");
     }
 }
@@ -186,4 +190,25 @@ fn a_request_that_gives_up_during_a_scan_changes_no_order() {
             );
         }
     }
+}
+
+/// No request has the time to suspect the holder, and a group is too small to count as an overload for long.
+#[test]
+fn groups_of_short_requests_pass_a_dead_holder_far_away() {
+    let request = |n: u64| Role {
+        waits: [Wait::For(span(500 * MS)); 2],
+        pace: Some(Pace { every: 2 * SECOND, cancel_after: None }),
+        ..member(1, 0, ASKED + n * 300 * MS, MS)
+    };
+    let mut actors = vec![member(0, 0, 0, 10 * SECOND)];
+    actors.extend((0..4).map(request));
+    let end = ASKED + 12 * SECOND;
+    let mut world = world(1, actors, end, |setup| {
+        setup.latency = (45 * MS, 50 * MS);
+        setup.shares[1] = true;
+        setup.planned = vec![(ASKED - 50 * MS, Fault::Vanish, 600 * SECOND)];
+    });
+    world.start();
+    world.run_until(end, |world| world.stats.kills > 0);
+    assert_eq!((world.judge.violation, world.stats.kills), (None, 1));
 }

@@ -36,10 +36,10 @@ impl Contender {
     }
 
     /// Tells whether the contender should be [abandoned](Self::abandon) if it has no heir, because a member that blocks `next` may be
-    /// silent. Under overload no request stays long enough to suspect that, so an unanswered first ping is reason enough.
-    pub(crate) fn may_scan_for(&self, next: &Self, is_overloaded: bool) -> bool {
+    /// silent. A short request does not stay long enough to suspect that, so an unanswered first ping is reason enough.
+    pub(crate) fn may_scan_for(&self, next: &Self) -> bool {
         let is_first_ping = self.waiting().is_some_and(|waiting| !waiting.has_met_all);
-        self.can_serve(next) && (self.suspects_silence() || is_overloaded && is_first_ping)
+        self.can_serve(next) && (self.suspects_silence() || is_first_ping)
     }
 
     fn can_serve(&self, next: &Self) -> bool {

@@ -21,15 +21,9 @@ pub(super) struct Abandoned {
 
 impl Membership {
     /// Whether this membership should stay for the sake of `next` if its request gives up.
-    pub(in crate::connection::session) fn may_scan_for(
-        &self,
-        next: &Self,
-        is_overloaded: bool,
-        now: Instant,
-    ) -> bool {
+    pub(in crate::connection::session) fn may_scan_for(&self, next: &Self, now: Instant) -> bool {
         // An ended request would never learn whether a new master pauses, and the requests after it have to know.
-        !self.request.is_undecided(now)
-            && self.contender.may_scan_for(&next.contender, is_overloaded)
+        !self.request.is_undecided(now) && self.contender.may_scan_for(&next.contender)
     }
 
     /// Ends the request, but stays on the lock channel.

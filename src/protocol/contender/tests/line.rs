@@ -43,7 +43,14 @@ fn calls_as(cause: Cause, seats: u32) -> Output {
 
 fn patient_waiter(jitter: u32) -> Waiter {
     let unavailable = ms(1_000);
-    Waiter { unavailable, gives_up_at: None, hand_over_trips: 1, leaves_early: false, jitter }
+    Waiter {
+        unavailable,
+        timeout: None,
+        is_heir: false,
+        hand_over_trips: 1,
+        leaves_early: false,
+        jitter,
+    }
 }
 
 /// Returns the reply to a call that has found all seats taken.

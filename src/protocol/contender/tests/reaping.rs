@@ -165,7 +165,7 @@ fn a_waiter_with_time_leaves_the_reap_scan_to_the_first() {
     bench.pong(0, LOW, waiting(Mode::Exclusive));
     let first_turn = bench.now + TIMING.unavailable;
     assert!(bench.contender.due(Timer::ReapScan) < Some(first_turn), "it may be cancelled soon");
-    bench.contender.gives_up_at = Some(first_turn * 2);
+    bench.contender.timeout = Some(first_turn * 2);
     assert!(bench.contender.due(Timer::ReapScan) >= Some(first_turn));
     assert!(
         bench.contender.due(Timer::AskAgain) < Some(first_turn),
