@@ -4,20 +4,11 @@
 
 use std::time::Instant;
 
-use super::Membership;
+use super::{Abandoned, Membership};
 use crate::connection::session::context::SessionContext;
 use crate::connection::session::events::{RequestEvent, WaitChange};
 use crate::protocol::{Uptime, hold};
 use crate::redis::transport::Transport;
-
-/// What an abandoned membership still has to report.
-#[derive(Default)]
-pub(super) struct Abandoned {
-    /// The events that say why the lock is not granted. They are for the next request.
-    causes: Vec<RequestEvent>,
-    /// When the request sent the removal of its entry. `None` once the server has confirmed that.
-    unreserved_at: Option<Uptime>,
-}
 
 impl Membership {
     /// Whether this membership should stay for the sake of `next` if its request gives up.
