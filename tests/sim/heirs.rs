@@ -121,8 +121,8 @@ fn without_overload_the_next_request_gets_a_free_lock_in_one_round_trip() {
 fn an_heir_gets_a_free_lock_soon_even_with_a_short_timeout() {
     for scene in Scene::all(true) {
         let took = scene.time_to_free_lock(None);
-        // On the lock channel, the heir notices the crash by a count, which may be 20 ms away.
-        let most = 20 * MS + 5 * scene.round_trip + SLACK;
+        // On the lock channel, the heir notices the crash by its next count. The third waiter counts every 60 ms.
+        let most = 60 * MS + 5 * scene.round_trip + SLACK;
         assert!(took.is_some_and(|took| took <= most), "{scene:?}: {took:?}");
     }
 }

@@ -11,7 +11,7 @@ use std::hash::{Hash, Hasher};
 use super::inheritance::{Arrived, Heir, Knowledge};
 use super::io::{Output, Phase};
 use super::line::step_of;
-use super::stage::{Rejoin, Stage};
+use super::stage::{Rejoin, Stage, Waiting};
 use super::{Contender, HolderId, Mode, Mutant, SharedConnectionId, Time};
 
 impl Contender {
@@ -77,6 +77,16 @@ impl Contender {
     /// acquire may go on for one step after its latest progress. The time is never after the timeout, so the steps cannot add up.
     pub(crate) fn progress_of_heir(&self, now: Time) -> Option<Time> {
         self.is_catching_up().then(|| self.gives_up_at().map_or(now, |end| end.min(now)))
+    }
+
+    /// Returns the latest time for an heir's first count. The count and a ping have to end within the step by which an acquire may
+    /// outlast its timeout. Counting at once would cost grants: a count that overtakes a `left` event leads to a needless ping.
+    pub(super) fn heir_counts_by(&self, waiting: &Waiting) -> Option<Time> {
+        if waiting.knowledge != Knowledge::Inherited {
+            return None;
+        }
+        let lead = self.round_trip.saturating_mul(3).saturating_sub(self.timing.unavailable / 4);
+        Some(self.gives_up_at()?.saturating_sub(lead))
     }
 
     /// Tells whether an heir has yet to get the reply to a question of its own. See [`Knowledge`].
