@@ -15,9 +15,6 @@ const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// and ping, and a hand-over takes only one. So three hand-overs can happen while one waiter joins. With fewer waiters ready, the
 /// lock would stand idle.
 const CHANNEL_WAITERS: u32 = 3;
-/// In the first attempt of an acquire, the server has `unavailable_timeout / STEPS` for each step that it has to answer. That
-/// should be enough for one round trip.
-const STEPS: u32 = 4;
 /// The least time for an answer. A lost packet, which TCP sends again, must not look like a lost lock.
 const LEAST_ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
@@ -59,19 +56,20 @@ impl Settings {
     /// The settings for a lock at a single server.
     pub fn new(names: Arc<Names>, options: &LockOptions, connect_timeout: Duration) -> Self {
         let timed = Tokens::Timed { expiry: options.fencing_expiry };
+        let timing = Timing {
+            count_every: COUNT_EVERY,
+            ask_again: ASK_AGAIN.min(options.unavailable_timeout),
+            unavailable: options.unavailable_timeout,
+            check_interval: options.check_interval,
+            channel_waiters: CHANNEL_WAITERS,
+            non_blocking: options.fail_when_locked,
+            leaves_early: options.leave_early,
+        };
         Self {
             names,
             timeouts: options.timeouts(),
-            timing: Timing {
-                count_every: COUNT_EVERY,
-                ask_again: ASK_AGAIN.min(options.unavailable_timeout),
-                unavailable: options.unavailable_timeout,
-                check_interval: options.check_interval,
-                channel_waiters: CHANNEL_WAITERS,
-                non_blocking: options.fail_when_locked,
-                leaves_early: options.leave_early,
-            },
-            step: options.unavailable_timeout / STEPS,
+            timing,
+            step: timing.step(),
             steps_to_resolve: 1,
             hops: 0,
             may_be_fixed: false,

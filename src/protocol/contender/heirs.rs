@@ -85,7 +85,7 @@ impl Contender {
         if waiting.knowledge != Knowledge::Inherited {
             return None;
         }
-        let lead = self.round_trip.saturating_mul(3).saturating_sub(self.timing.unavailable / 4);
+        let lead = self.round_trip.saturating_mul(3).saturating_sub(self.timing.step());
         Some(self.gives_up_at()?.saturating_sub(lead))
     }
 
@@ -97,7 +97,7 @@ impl Contender {
             Stage::Joining { .. }
             | Stage::EnteringLine { .. }
             | Stage::DrawingTicket
-            | Stage::BackingOff(_) => self.inheritance.has_passed_on(),
+            | Stage::BackingOff(_) => self.inheritance.is_heir(),
             _ => false,
         }
     }

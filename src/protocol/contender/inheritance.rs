@@ -69,7 +69,7 @@ impl Knowledge {
 
 impl Inheritance {
     /// Tells whether the present request is an heir, or was one before it joined as a newcomer.
-    pub(super) fn has_passed_on(&self) -> bool {
+    pub(super) fn is_heir(&self) -> bool {
         self.heir.is_some() || self.first_ping > 0
     }
 
@@ -115,6 +115,6 @@ impl Inheritance {
 impl Hash for Inheritance {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.heir.map(|heir| (heir.id, heir.ticket)).hash(hasher);
-        (self.barrier, self.has_passed_on()).hash(hasher);
+        (self.barrier, self.is_heir()).hash(hasher);
     }
 }

@@ -394,4 +394,9 @@ impl Timing {
     pub fn seats(&self) -> u32 {
         self.channel_waiters.saturating_add(1)
     }
+
+    /// Returns how long the server has for each step of an acquire's first attempt. That should be enough for one round trip.
+    pub(crate) fn step(&self) -> Duration {
+        self.unavailable / 4
+    }
 }

@@ -1,6 +1,6 @@
 //! An *abandoned* membership stays on the lock channel after its request has ended, until all members have answered or are reaped.
 //! Otherwise a series of short requests on a shared connection would never finish a reap scan. The next request then joins by
-//! itself, and so keeps its own place in the order.
+//! itself, with its own id. Other waiters cannot see it until then, so a later one may get the lock first.
 
 use std::time::Instant;
 
