@@ -16,7 +16,7 @@ const ASKED: Moment = 3 * SECOND;
 /// For simulated threads that wake late, and sockets that are full for a moment.
 const SLACK: Moment = 50 * MS;
 
-fn cancelled_after(span: Moment, role: Role) -> Role {
+pub fn cancelled_after(span: Moment, role: Role) -> Role {
     Role { pace: Some(Pace { every: 3_600 * SECOND, cancel_after: Some(span) }), ..role }
 }
 
@@ -105,7 +105,7 @@ impl Scene {
 
 /// The cancelled request is in the line, or on its way there.
 #[test]
-fn without_overload_the_next_request_gets_a_free_lock_in_one_round_trip() {
+fn without_overload_the_request_after_one_in_the_line_gets_a_free_lock_in_one_round_trip() {
     let is_quick = |scene: Scene, mutant| {
         scene.time_to_free_lock(mutant).is_some_and(|took| took <= scene.round_trip + SLACK)
     };
@@ -174,7 +174,7 @@ fn order_is_kept_behind_a_silent_holder(seed: u64, writers: &[Writer]) -> bool {
 }
 
 #[test]
-fn a_request_that_gives_up_during_a_scan_changes_no_order() {
+fn a_request_that_gives_up_during_a_scan_lets_the_next_one_overtake_nobody() {
     let scenes: [&[Writer]; 3] = [
         // No other member can see the third writer, which waits within its connection.
         &[(2, 0, None), (1, 100, Some(700)), (2, 200, None), (1, 400, None)],

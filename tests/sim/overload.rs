@@ -8,7 +8,7 @@ use crate::arrivals::{Pace, has_patient_waiter_got_it, member, world};
 use crate::dice::Dice;
 use crate::effort::{is_brief, share_of};
 use crate::faults::Fault;
-use crate::heirs::signs_of_overload;
+use crate::heirs::{cancelled_after, signs_of_overload};
 use crate::scenarios::HELD;
 use crate::setup::Role;
 use crate::world::World;
@@ -199,18 +199,18 @@ fn each_shared_connection_overtakes_a_patient_waiter_at_most_once() {
 /// Behind one long holder, which may be dead, a request on host 1 gives up after `limit`. A later request waits on the same
 /// shared connection, and `others` have come between the two. Tells whether all are served in their order.
 fn order_is_kept(
-    is_dead: bool,
-    others: u64,
-    reads: u64,
+    (is_dead, others, reads): (bool, u64, u64),
+    is_overloaded: bool,
     limit: u64,
     mutant: Option<Mutant>,
 ) -> bool {
-    let pace = Some(Pace { every: 3_600 * SECOND, cancel_after: Some(limit * MS) });
-    let mut actors =
-        vec![member(0, 0, 0, 2 * SECOND), Role { pace, ..member(1, reads, 200 * MS, MS) }];
+    let giving_up = cancelled_after(limit * MS, member(1, reads, 200 * MS, MS));
+    let mut actors = vec![member(0, 0, 0, 2 * SECOND), giving_up];
     actors.extend((0..others).map(|n| member(2 + n as usize, 0, (300 + 100 * n) * MS, MS)));
     actors.push(member(1, reads, SECOND, MS));
-    actors.extend(signs_of_overload(reads, 200 * MS));
+    if is_overloaded {
+        actors.extend(signs_of_overload(reads, 200 * MS));
+    }
     let world = world(limit, actors, 2 * SECOND, |setup| {
         setup.hosts = 8;
         setup.shares = vec![true; 8];
@@ -227,13 +227,13 @@ fn order_is_kept(
 #[test]
 fn behind_one_holder_a_request_that_gives_up_changes_no_order() {
     for case in [(false, 1, 0), (false, 6, 0), (false, 1, 8), (true, 1, 0), (true, 6, 0)] {
-        let (is_dead, others, reads) = case;
         // The steps are shorter than a round trip, so the first request also gives up during a ping.
         for limit in (1_000..1_500).step_by(if is_brief() { 37 } else { 9 }) {
-            assert!(order_is_kept(is_dead, others, reads, limit, None), "{case:?}, {limit} ms");
+            assert!(order_is_kept(case, false, limit, None), "{case:?}, {limit} ms");
+            assert!(order_is_kept(case, true, limit, None), "{case:?}, {limit} ms, overloaded");
         }
     }
-    assert!(!order_is_kept(false, 1, 0, 1_000, Some(Mutant::InheritAnyPlace)));
+    assert!(!order_is_kept((false, 1, 0), true, 1_000, Some(Mutant::InheritAnyPlace)));
 }
 
 /// The holds take no time, so the last waiter gets the lock shortly before its timeout.
