@@ -227,6 +227,9 @@ fn a_stopped_portalock_leaves_no_background_process_stopped() {
     let worker = scene.worker();
     stop(run.pid());
     std::fs::write(scene.dir.path().join("end"), "").unwrap();
+    // The stop outlasts the session timeout and the least grace of 100 ms. A run that resumes near the end of its grace has no
+    // time for another health check, and reports a loss.
+    std::thread::sleep(std::time::Duration::from_millis(2_200));
     assert!(wait_until(LONG, || is_stopped(worker)));
     run.signal(libc::SIGCONT);
     let (code, was_stopped) = (run.wait().code(), is_stopped(worker));
