@@ -18,15 +18,9 @@ use crate::redis::resp::{Answer, Commands, Frame, Reason};
 use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn_when_possible;
 
-/// The time between two tries while a removal is new, or the program waits for one.
+/// The time between two tries. It does not grow: when the server is back, the entry makes a free lock look taken until the next try,
+/// and a period stays if the program ends before that.
 const PAUSE: Duration = Duration::from_millis(50);
-
-/// For how long after [`Orphans::hurry`] the tries have that pause.
-const HURRY: Duration = Duration::from_secs(2);
-
-/// The time between two later tries, which spares a server that is down. An acquire backs off as far, so a removal reaches a server
-/// that is back about as soon as the waiters do.
-const LONG_PAUSE: Duration = Duration::from_millis(250);
 
 /// The time limit for one try. It doubles after each failure, up to the second value, for servers that are far away.
 const PATIENCE: Backoff = Backoff::from_millis(250, 2_000);
@@ -46,8 +40,6 @@ pub(crate) struct Orphans {
     connector: Connector,
     /// One queue of removals for each thread that runs or is about to start. Unused places are `None`.
     queues: Mutex<[Option<RemovalQueue>; THREADS]>,
-    /// Until when the threads try again after [`PAUSE`], and not [`LONG_PAUSE`].
-    hurries_until: Mutex<Instant>,
 }
 
 struct RemovalQueue {
@@ -69,11 +61,7 @@ type Done = Box<dyn FnOnce(&Orphan, Result<()>) + Send>;
 
 impl Orphans {
     pub(super) fn new(connector: &Connector) -> Arc<Self> {
-        Arc::new(Self {
-            connector: connector.clone(),
-            queues: Mutex::default(),
-            hurries_until: Mutex::new(Instant::now()),
-        })
+        Arc::new(Self { connector: connector.clone(), queues: Mutex::default() })
     }
 
     /// Removes an entry as soon as the server can be reached. Calls `done` when it is removed, or with the reason to give up.
@@ -88,7 +76,6 @@ impl Orphans {
             Orphan::Period { ends, .. } => (Instant::now() + PERIOD_PATIENCE).min(*ends),
         };
         let removal = Removal { names, entry, expires, done: Box::new(done) };
-        self.hurry();
         let mut queues = lock(&self.queues);
         let is_own = |queue: &RemovalQueue| removal.is_in(&queue.slots);
         let own = queues.iter().position(|queue| queue.as_ref().is_some_and(is_own));
@@ -108,24 +95,6 @@ impl Orphans {
 
     pub(super) fn is_empty(&self) -> bool {
         lock(&self.queues).iter().all(Option::is_none)
-    }
-
-    /// Makes the threads try often for a while. Call this before waiting for a removal, so that a short wait does not end within a
-    /// long pause.
-    pub(crate) fn hurry(&self) {
-        *lock(&self.hurries_until) = Instant::now() + HURRY;
-    }
-
-    /// Sleeps until the next try.
-    fn pause(&self) {
-        let latest = Instant::now() + LONG_PAUSE;
-        loop {
-            std::thread::sleep(PAUSE);
-            let now = Instant::now();
-            if latest <= now || now < *lock(&self.hurries_until) {
-                return;
-            }
-        }
     }
 
     fn slots_beside(&self, removal: &Removal) -> Vec<RangeInclusive<u16>> {
@@ -161,7 +130,7 @@ impl Orphans {
                     queue.patience.advance();
                     queue.waiting.extend(later);
                 }
-                self.pause();
+                std::thread::sleep(PAUSE);
             }
         }
     }

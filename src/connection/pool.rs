@@ -145,7 +145,6 @@ impl Pool {
                     "the server has not confirmed all releases in time",
                 ));
             }
-            self.orphans.hurry();
             std::thread::sleep(Duration::from_millis(5));
         }
     }

@@ -221,7 +221,6 @@ impl LockCore {
                 let text = "the server has not confirmed the removal in time";
                 return Progress::Ended(Err(Error::new(Status::Timeout, text)));
             }
-            self.pool.orphans().hurry();
             if caller != Caller::Waiting {
                 // Poll seldom: the keep-alive thread may have thousands of these operations.
                 return Progress::Pending(Some(Instant::now() + Duration::from_millis(50)));

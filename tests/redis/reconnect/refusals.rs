@@ -152,7 +152,7 @@ fn a_removal_that_is_refused_is_repeated() {
 }
 
 #[test]
-fn a_removal_that_keeps_failing_backs_off() {
+fn a_removal_that_keeps_failing_keeps_its_pace() {
     needs!(ScriptsAwaitReplicas);
     let server = settled();
     let proxy = Proxy::before(server.port());
@@ -162,13 +162,15 @@ fn a_removal_that_keeps_failing_backs_off() {
     holder.try_acquire().unwrap();
     server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     holder.release_wait(LONG).unwrap();
-    // Each try opens a connection. The first two seconds have at most 41 tries, so the next 8 take longer than 1.5 s.
-    let before = proxy.connections();
-    let reach = |tries| assert!(wait_until(LONG, || proxy.connections() >= before + tries));
-    reach(41);
-    let (begun, so_far) = (Instant::now(), proxy.connections() - before);
-    reach(so_far + 8);
-    assert!(begun.elapsed() > ms(1_500), "{:?}", begun.elapsed());
+    // Each try opens a connection.
+    let time_of = |tries| {
+        let (begun, before) = (Instant::now(), proxy.connections());
+        assert!(wait_until(LONG, || proxy.connections() >= before + tries));
+        begun.elapsed()
+    };
+    assert!(time_of(50) > ms(2_000));
+    // A busy machine may delay some of the later tries, but a back-off would delay all.
+    assert!(wait_until(LONG, || time_of(2) < ms(200)));
 }
 
 #[test]
