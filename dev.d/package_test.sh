@@ -88,10 +88,11 @@ need_semver_checks() {
 # change log lists (docs/compatibility.md).
 export RUST_API=9e9fdfdc
 
+# Without a release type, the step from 0.7 to 0.8 would count as a major one, and nothing would be checked.
 rust_api() {
     local dir=$PACKING/rust-api
     sources_at "$RUST_API" "$dir" &&
-        CARGO_TARGET_DIR=$PACKING/cargo cargo semver-checks --default-features --baseline-root "$dir"
+        CARGO_TARGET_DIR=$PACKING/cargo cargo semver-checks --release-type minor --default-features --baseline-root "$dir"
 }
 export -f rust_api
 
