@@ -5,17 +5,21 @@
 # What is taken from the release. The tests in Rust compile the others, and start their servers.
 RELEASED_PATHS=(tests/{c,cpp,programs,support} tests/{cluster,sentinel}/c.rs examples bindings/ruby/test 'bindings/go/*_test.go')
 
-# leave_out FILE TEST: switches a test off. Fails if there is no such test, so that the list cannot go stale. A Go test is
-# deleted, because one that uses the inside of the package may not compile.
+# leave_out FILE TEST [delete]: switches a test off. Fails if there is no such test, so that the list cannot go stale.
+# `delete` is for a Go test that does not compile. Other Go tests are renamed, so that their imports stay in use.
 leave_out() {
     grep -qE "^ *(fn|func|def) $2\b" "$1" || { echo "dev: $1 has no test $2" && return 1; }
-    sed -i -E "s/^fn $2\b/#[ignore] &/; s/^( *def )($2)\b/\1left_out_\2/; /^func $2\b/,/^}/d" "$1"
+    if [ "$3" = delete ]; then
+        sed -i -E "/^func $2\b/,/^}/d" "$1"
+    else
+        sed -i -E "s/^fn $2\b/#[ignore] &/; s/^( *def |func )($2)\b/\1left_out_\2/" "$1"
+    fi
 }
 
 # released_tree FOLDER REVISION: puts today's sources and the tests of the release together. Today's files keep their times, so
 # cargo compiles the library again only after a change.
 released_tree() {
-    local file name suite
+    local file name action suite
     rm -rf "$1" && mkdir -p "$1" &&
         git ls-files -z -- "${RELEASED_PATHS[@]/#/:!}" | tar --null -T - -c | tar -x -C "$1" &&
         git archive "$2" -- "${RELEASED_PATHS[@]}" | tar -x --touch -C "$1" || return
@@ -23,8 +27,8 @@ released_tree() {
     for suite in cluster sentinel; do
         echo "#[path = \"../$suite/c.rs\"] mod c_$suite;" >>"$1/tests/programs/main.rs"
     done
-    while read -r _ file name; do
-        leave_out "$1/$file" "$name" || return
+    while read -r _ file name action; do
+        leave_out "$1/$file" "$name" "$action" || return
     done < <(grep "^$2 " packaging/test/left-out.txt)
 }
 
