@@ -44,6 +44,7 @@ mod release;
 mod run;
 #[cfg(target_os = "linux")]
 mod sandbox;
+mod search;
 mod secrets;
 mod setup;
 mod signals;

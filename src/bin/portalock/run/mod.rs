@@ -1,5 +1,6 @@
 //! `portalock run`: waits for a lock, runs a command, and releases the lock.
 
+mod children;
 mod deadline;
 mod deferral;
 mod guard;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::children::descendants;
+
 /// How often to check the state of processes when no signal and no report of the guard would announce a change.
 pub const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// The process name of a guard. It does not contain "portalock", so that the guard survives `pkill -KILL portalock`, and ends
@@ -134,10 +136,10 @@ impl Tree {
 
     fn walk(&self, is_wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
         let mut children: HashMap<_, Vec<_>> = HashMap::new();
-        for one in
-            every_process().filter(|one| is_wanted(one) && !self.left_out.contains(&one.id()))
-        {
-            children.entry(one.parent).or_default().push(one);
+        for one in candidates(self.root).into_iter().filter_map(Process::read) {
+            if is_wanted(&one) && !self.left_out.contains(&one.id()) {
+                children.entry(one.parent).or_default().push(one);
+            }
         }
         let (mut found, mut parents) = (Vec::new(), vec![self.root]);
         while let Some(parent) = parents.pop() {
@@ -149,11 +151,18 @@ impl Tree {
     }
 }
 
-fn every_process() -> impl Iterator<Item = Process> {
-    let entries = if is_usable() { std::fs::read_dir("/proc").ok() } else { None };
-    entries.into_iter().flatten().flatten().filter_map(|entry| {
-        Process::read(Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?)
-    })
+/// The processes that may be below `root`. Reading all processes is the last resort: on a large or busy host that takes so long
+/// that the next holder can start before the job is stopped.
+fn candidates(root: Pid) -> Vec<Pid> {
+    if !is_usable() {
+        return Vec::new();
+    }
+    descendants(root).unwrap_or_else(every_process)
+}
+
+fn every_process() -> Vec<Pid> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)).collect()
 }
 
 /// Whether /proc belongs to this pid namespace. The ids in another namespace's /proc mean other processes here, so signals
