@@ -2,14 +2,56 @@
 
 use crate::orphans::child_of;
 use crate::portalock;
-use crate::process::{LONG, Program};
+use crate::process::{LONG, Program, Running};
 use crate::support::{Server, is_alive, signal, skip, wait_until};
 
-/// Waits until the job has written a worker's id into the file `pid`.
-fn worker_in(dir: &tempfile::TempDir) -> i32 {
-    let read = || std::fs::read_to_string(dir.path().join("pid")).unwrap_or_default();
-    assert!(wait_until(LONG, || read().ends_with('\n')), "the worker does not start");
-    read().trim().parse().unwrap()
+/// A job whose first and last thread each start a worker in a new session. Its argument is the number of threads between them.
+const THREADS: &str = "
+import _thread, subprocess, sys, time
+def worker(name):
+    return ['setsid', 'sh', '-c', f'echo $$ >{name}; exec sleep 120']
+first = subprocess.Popen(worker('first'))
+_thread.stack_size(256 * 1024)
+for _ in range(int(sys.argv[1])):
+    _thread.start_new_thread(time.sleep, (120,))
+_thread.start_new_thread(subprocess.run, (worker('last'),))
+time.sleep(120)
+";
+
+/// The working directory of a job.
+struct Folder(tempfile::TempDir);
+
+impl Folder {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn start(&self, mut program: Program) -> Running {
+        program.command().current_dir(&self.0);
+        program.start()
+    }
+
+    /// Starts `portalock run` below strace, which writes the file `calls`.
+    fn trace(&self, server: &Server, arguments: &[&str]) -> Running {
+        let strace = Program::new("strace").args(&["-f", "-o", "calls", "-e", "trace=%file,kill"]);
+        let run = [env!("CARGO_BIN_EXE_portalock"), "run", "--url", &server.url()];
+        self.start(strace.args(&run).args(arguments))
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
+    }
+
+    /// Waits until a worker has written its id into this file.
+    fn worker(&self, name: &str) -> i32 {
+        assert!(wait_until(LONG, || self.read(name).ends_with('\n')), "the worker does not start");
+        self.read(name).trim().parse().unwrap()
+    }
+
+    /// The place in the trace at which a process gets a signal.
+    fn place_of(&self, signal: &str, pid: i32) -> Option<usize> {
+        self.read("calls").find(&format!("kill({pid}, {signal}"))
+    }
 }
 
 /// On a host with thousands of processes, reading them all would outlast the job's grace.
@@ -19,56 +61,49 @@ fn a_job_is_stopped_and_ended_without_reading_other_processes() {
         return skip("the kernel keeps no lists of children");
     }
     let server = Server::start();
-    for (for_run, for_worker) in
+    let job = "setsid sh -c 'echo $$ >pid; exec sleep 120'; true";
+    for (number, name) in
         [(libc::SIGTERM, "SIGTERM"), (libc::SIGKILL, "SIGKILL"), (libc::SIGSTOP, "SIGSTOP")]
     {
-        let dir = tempfile::tempdir().unwrap();
-        let mut strace = Program::new("strace")
-            .args(&["-f", "-o", "calls", "-e", "trace=%file,kill", env!("CARGO_BIN_EXE_portalock")])
-            .args(&["run", "--url", &server.url(), "--session-timeout=2", "--grace=1", "x", "-c"])
-            .arg("setsid sh -c 'echo $$ >pid; exec sleep 60'; true");
-        strace.command().current_dir(&dir);
-        let strace = strace.start();
-        let worker = worker_in(&dir);
+        let folder = Folder::new();
+        let strace = folder.trace(&server, &["--session-timeout=4", "--grace=1", "x", "-c", job]);
+        let worker = folder.worker("pid");
         let run = child_of(strace.pid()).unwrap();
 
-        signal(run, for_run);
-        let calls = || std::fs::read_to_string(dir.path().join("calls")).unwrap();
-        let is_sent =
-            wait_until(LONG, || calls().contains(&format!("kill({worker}, {for_worker}")));
-        if for_run == libc::SIGSTOP {
+        signal(run, number);
+        let is_sent = wait_until(LONG, || folder.place_of(name, worker).is_some());
+        if number == libc::SIGSTOP {
             signal(run, libc::SIGKILL);
         }
         strace.wait();
-        assert!(is_sent, "{for_worker}");
-        assert!(calls().contains(&format!("/proc/{worker}/")), "{for_worker}");
-        assert!(!calls().contains(&format!("/proc/{}/", server.pid())), "{for_worker}");
+        assert!(is_sent, "{name}");
+        let calls = folder.read("calls");
+        assert!(calls.contains(&format!("/proc/{worker}/")), "{name}");
+        assert!(!calls.contains(&format!("/proc/{}/", server.pid())), "{name}");
     }
 }
 
-/// The second job has more threads than a search follows.
 #[test]
-fn a_process_that_the_last_of_many_threads_has_started_gets_the_signal() {
-    const JOB: &str = "
-import _thread, subprocess, sys, time
-_thread.stack_size(256 * 1024)
-for _ in range(int(sys.argv[1])):
-    _thread.start_new_thread(time.sleep, (120,))
-worker = ['setsid', 'sh', '-c', 'echo $$ >pid; exec sleep 120']
-_thread.start_new_thread(subprocess.run, (worker,))
-time.sleep(120)
-";
+fn the_children_of_different_threads_get_a_signal_in_the_order_of_their_ids() {
     let server = Server::start();
-    for threads in ["3", "1100"] {
-        let dir = tempfile::tempdir().unwrap();
-        // With this option no SIGKILL follows, so the run ends only if the worker gets SIGTERM.
-        let mut run =
-            portalock(&server).args(&["run", "--on-lost=term", "x", "python3", "-c", JOB, threads]);
-        run.command().current_dir(&dir);
-        let run = run.start();
-        let worker = worker_in(&dir);
-        run.signal(libc::SIGTERM);
-        assert_eq!(run.wait().code(), 128 + libc::SIGTERM, "{threads}");
-        assert!(!is_alive(worker), "{threads}");
-    }
+    let folder = Folder::new();
+    let strace = folder.trace(&server, &["x", "python3", "-c", THREADS, "0"]);
+    let mut workers = [folder.worker("first"), folder.worker("last")];
+    workers.sort_unstable();
+    signal(child_of(strace.pid()).unwrap(), libc::SIGTERM);
+    strace.wait();
+    assert!(workers.map(|worker| folder.place_of("SIGTERM", worker).unwrap()).is_sorted());
+}
+
+#[test]
+fn a_job_with_more_threads_than_a_search_follows_gets_the_signal() {
+    let server = Server::start();
+    let folder = Folder::new();
+    // With this option no SIGKILL follows, so the run ends only if the workers get SIGTERM.
+    let run = portalock(&server).args(&["run", "--on-lost=term", "x"]);
+    let run = folder.start(run.args(&["python3", "-c", THREADS, "1100"]));
+    let workers = [folder.worker("first"), folder.worker("last")];
+    run.signal(libc::SIGTERM);
+    assert_eq!(run.wait().code(), 128 + libc::SIGTERM);
+    assert_eq!(workers.map(is_alive), [false, false]);
 }

@@ -136,14 +136,17 @@ impl Tree {
 
     fn walk(&self, is_wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
         let mut children: HashMap<_, Vec<_>> = HashMap::new();
-        for one in candidates(self.root).into_iter().filter_map(Process::read) {
+        for one in candidates(self.root) {
             if is_wanted(&one) && !self.left_out.contains(&one.id()) {
                 children.entry(one.parent).or_default().push(one);
             }
         }
         let (mut found, mut parents) = (Vec::new(), vec![self.root]);
         while let Some(parent) = parents.pop() {
-            let below = children.remove(&Some(parent)).unwrap_or_default();
+            let mut below = children.remove(&Some(parent)).unwrap_or_default();
+            // Siblings get their signals in the order of their ids, whichever thread has started them. A job can depend on that:
+            // a reader that outlives its writer takes the input for complete.
+            below.sort_by_key(|one| one.pid.as_raw_nonzero());
             parents.extend(below.iter().map(|one| one.pid));
             found.extend(below);
         }
@@ -153,16 +156,19 @@ impl Tree {
 
 /// The processes that may be below `root`. Reading all processes is the last resort: on a large or busy host that takes so long
 /// that the next holder can start before the job is stopped.
-fn candidates(root: Pid) -> Vec<Pid> {
+fn candidates(root: Pid) -> Vec<Process> {
     if !is_usable() {
         return Vec::new();
     }
-    descendants(root).unwrap_or_else(every_process)
+    match descendants(root) {
+        Some(ids) => ids.into_iter().filter_map(Process::read).collect(),
+        None => every_id().filter_map(Process::read).collect(),
+    }
 }
 
-fn every_process() -> Vec<Pid> {
+fn every_id() -> impl Iterator<Item = Pid> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)).collect()
+    entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
 }
 
 /// Whether /proc belongs to this pid namespace. The ids in another namespace's /proc mean other processes here, so signals
