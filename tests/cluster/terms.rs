@@ -32,7 +32,7 @@ fn a_change_of_slots_does_not_start_the_pause_again() {
     cluster.await_master(3, &[0, 1, 2, 3, 4, 5]);
     assert!(cluster.nodes[3].run::<String>(&["CLUSTER", "INFO"]).contains("auth-req_sent"));
     let first = client(&url).lock(&used, options()).unwrap();
-    let error = first.acquire(Wait::For(Duration::from_secs(1))).unwrap_err();
+    let error = first.acquire(BELOW_THE_PAUSE).unwrap_err();
     assert!(error.message().contains("become master"), "{error}");
     first.acquire(Wait::For(LONG)).unwrap();
     first.release_wait(LONG).unwrap();

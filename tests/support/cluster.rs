@@ -42,9 +42,12 @@ impl Cluster {
             ("cluster-preferred-endpoint-type", "hostname"),
         ];
         let named = if authority.has_names() { &named[..] } else { &[] };
+        // A node drops a link that is silent for half of its timeout. On a busy machine the TLS handshakes take longer than half
+        // of `NODE_TIMEOUT`, and each new link adds to the load, so the cluster would never form.
+        let own = [("tls-cluster", "yes"), ("cluster-node-timeout", "5000")];
         let secure = || {
             let tls = authority.settings_among_others();
-            node(&[], &[&[("tls-cluster", "yes")], named, &tls::borrowed(&tls)].concat())
+            node(&[], &[&own, named, &tls::borrowed(&tls)].concat())
         };
         let cluster = Self::of((0..6).map(|_| secure()).collect(), "rediss-cluster");
         Self { host: authority.has_names().then_some(authority.host), ..cluster }
