@@ -2,7 +2,7 @@
 //! and its recorded time in favour of the binding.
 
 use super::history::{Attempt, MS, Time};
-use super::script::{GRACE, PATIENT, Script, Wait};
+use super::script::{End, GRACE, PATIENT, Script, Wait};
 
 /// For this long after a grant, readers of a C++ object join it whoever waits. They get only the rest of its limit.
 const JOINABLE: Time = 1_000 * MS;
@@ -24,7 +24,7 @@ struct Hold<'a> {
     attempt: &'a Attempt,
     /// The library cannot have granted the lock before this time.
     granted_after: Time,
-    /// Up to this time, the holder is certainly within its limit.
+    /// Up to this time, the holder is certainly within its limit, and no other thread has unlocked for it.
     limit_ends: Time,
     /// When the readers of the same object began to overlap without a gap.
     joined_from: Time,
@@ -131,9 +131,30 @@ impl<'a> Checker<'a> {
                 }
             }
         }
-        let limit_ends =
+        let mut limit_ends =
             self.limit_of(attempt).map_or(Time::MAX, |limit| granted_after + limit - lost);
+        if let Some(unlocked) = self.unlocked_by_another(attempt, granted_after) {
+            limit_ends = limit_ends.min(unlocked);
+        }
         Hold { attempt, granted_after, limit_ends, joined_from }
+    }
+
+    /// Returns when the program itself has ended this hold, with the late unlock of an earlier hold that it had handed to another
+    /// thread without a handle. The manual warns of that. No script plans it, but a slow machine can make any unlock late.
+    fn unlocked_by_another(&self, attempt: &Attempt, granted_after: Time) -> Option<Time> {
+        let limit = self.limit_of(attempt)?;
+        if attempt.released.as_ref().is_some_and(|released| released.is_ok()) {
+            return None;
+        }
+        let has_ended_it = |earlier: &&Hold| {
+            let Attempt { step, released, .. } = earlier.attempt;
+            let late_from = granted_after.max(earlier.granted_after + limit);
+            share_an_object(attempt, earlier.attempt)
+                && step.end == End::Hand
+                && !step.has_handle
+                && released.as_ref().is_some_and(|unlock| unlock.is_ok() && unlock.at > late_from)
+        };
+        self.holds.iter().filter(has_ended_it).filter_map(|earlier| earlier.attempt.releases).min()
     }
 
     fn check_exclusion(&mut self) {

@@ -2,7 +2,7 @@
 
 use super::checker::{Checker, Language};
 use super::history;
-use super::script::{Script, Step};
+use super::script::{End, Script, Step};
 
 const RIVAL: Step = Step { thread: 9, is_rival: true, ..Step::WRITE };
 const SECOND_READ: Step = Step { thread: 1, ..Step::READ };
@@ -48,6 +48,25 @@ fn a_loss_within_the_limit_is_a_fault() {
         ["step 0 loses the lock within its limit"]
     );
     assert!(faults(Language::Go, &script, &lost_at(2_100)).is_empty());
+}
+
+#[test]
+fn only_a_late_unlock_by_another_thread_without_a_handle_may_end_a_newer_hold() {
+    let count_faults = |first: Step, unlocks_at| {
+        let steps = vec![first, Step { thread: 1, has_handle: true, ..Step::WRITE }];
+        let script = Script { limit: Some(1_600), steps, ..Script::default() };
+        let events = works(0, 0, unlocks_at)
+            + "1 3000 asks, 1 3100 answer ok, 1 3100 held true, \
+               1 3500 held false, 1 3500 releases, 1 3500 released not_held";
+        faults(Language::Ruby, &script, &events).len()
+    };
+    let handed = Step { end: End::Hand, ..Step::WRITE };
+    assert_eq!(count_faults(handed, 3_400), 0);
+    assert_eq!(count_faults(Step { has_handle: true, ..handed }, 3_400), 1);
+    assert_eq!(count_faults(Step::WRITE, 3_400), 1);
+    // These unlocks come before the newer hold, and after its loss.
+    assert_eq!(count_faults(handed, 2_900), 1);
+    assert_eq!(count_faults(handed, 3_600), 1);
 }
 
 #[test]
