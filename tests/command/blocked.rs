@@ -4,7 +4,7 @@ use std::io::{PipeReader, Write};
 use std::process::{Child, Command};
 
 use crate::portalock;
-use crate::process::{LONG, await_end, in_new_session};
+use crate::process::{LONG, await_end, await_pid, in_new_session};
 use crate::pty::Pty;
 use crate::support::{Server, die_with_parent, signal, wait_until};
 
@@ -55,12 +55,6 @@ fn pid_file(dir: &tempfile::TempDir) -> String {
     dir.path().join("pid_file").display().to_string()
 }
 
-fn await_pid(path: &str) -> i32 {
-    let read = || std::fs::read_to_string(path).unwrap_or_default();
-    assert!(wait_until(LONG, || read().ends_with('\n')), "the command does not run");
-    read().trim().parse().unwrap()
-}
-
 #[test]
 fn a_loss_ends_the_command_while_stderr_is_blocked() {
     let server = Server::start();
@@ -68,7 +62,7 @@ fn a_loss_ends_the_command_while_stderr_is_blocked() {
     let script = format!("trap '' TERM; echo $$ >{}; while :; do sleep 0.05; done", pid_file(&dir));
     for log in ["off", "debug"] {
         let mut run = BlockedRun::start(&server, &["-v", "--grace=0.3", "x", "-c", &script], log);
-        let pid = await_pid(&pid_file(&dir));
+        let pid = await_pid(pid_file(&dir));
         assert!(server.kill_client(&server.member("x").unwrap()));
         assert_eq!(run.code(), Some(75));
         await_end(pid);
@@ -82,7 +76,7 @@ fn a_signal_ends_the_run_while_stderr_is_blocked() {
     let dir = tempfile::tempdir().unwrap();
     let script = format!("echo $$ >{}; exec sleep 60", pid_file(&dir));
     let mut holder = BlockedRun::start(&server, &["-v", "x", "-c", &script], "debug");
-    await_pid(&pid_file(&dir));
+    await_pid(pid_file(&dir));
     let mut waiter = BlockedRun::start(&server, &["-v", "x", "true"], "debug");
     assert!(wait_until(LONG, || server.members("x") == 2));
     for run in [&mut waiter, &mut holder] {
@@ -103,7 +97,7 @@ fn the_lock_is_kept_while_stderr_is_blocked() {
         &["--session-timeout=2", "--grace=0", "x", "-c", &script],
         "debug",
     );
-    await_pid(&pid_file(&dir));
+    await_pid(pid_file(&dir));
     assert_eq!(portalock(&server).args(&["run", "-w", "6", "x", "true"]).code(), 1);
     assert!(holder.child.try_wait().unwrap().is_none());
 }
@@ -139,6 +133,6 @@ fn a_paused_terminal_does_not_delay_the_command() {
     let is_blocked = || is_blocked_on_stderr(terminal.child.id());
     assert!(wait_until(LONG, is_blocked), "the pause blocks no update of the status line");
     drop(holder);
-    await_pid(&pid_file(&dir));
+    await_pid(pid_file(&dir));
     assert!(wait_until(LONG, || server.members("x") == 0));
 }

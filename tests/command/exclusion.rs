@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use crate::orphans::child_of;
 use crate::portalock;
-use crate::process::{LONG, Running, await_end};
+use crate::process::{LONG, Running, await_end, await_pid};
 use crate::pty::Pty;
 use crate::signals::is_stopped;
 use crate::support::network::Network;
@@ -72,8 +72,7 @@ impl<'a> Scene<'a> {
 
     /// Waits until the worker works, and returns its process.
     fn worker(&self) -> i32 {
-        assert!(wait_until(LONG, || self.read("pid").ends_with('\n')), "the worker does not start");
-        self.read("pid").trim().parse().unwrap()
+        await_pid(self.dir.path().join("pid"))
     }
 
     /// Calls `act` while another run waits. Returns the state in which that run finds the worker, or `gone`.

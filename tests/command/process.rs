@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 pub use crate::support::process::{Ended, LONG, Running};
@@ -76,6 +77,13 @@ pub fn in_new_session(command: &mut Command) {
             Ok(())
         });
     }
+}
+
+/// Waits until a process has written its id into this file.
+pub fn await_pid(path: impl AsRef<Path>) -> i32 {
+    let read = || std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(wait_until(LONG, || read().ends_with('\n')), "the process does not start");
+    read().trim().parse().unwrap()
 }
 
 pub fn await_end(pid: i32) {

@@ -2,7 +2,7 @@
 
 use crate::orphans::child_of;
 use crate::portalock;
-use crate::process::{LONG, Program, Running};
+use crate::process::{LONG, Program, Running, await_pid};
 use crate::support::{Server, is_alive, signal, skip, wait_until};
 
 /// A job whose first and last thread each start a worker in a new session. Its argument is the number of threads between them.
@@ -38,19 +38,18 @@ impl Folder {
         self.start(strace.args(&run).args(arguments))
     }
 
-    fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
+    fn calls(&self) -> String {
+        std::fs::read_to_string(self.0.path().join("calls")).unwrap_or_default()
     }
 
     /// Waits until a worker has written its id into this file.
     fn worker(&self, name: &str) -> i32 {
-        assert!(wait_until(LONG, || self.read(name).ends_with('\n')), "the worker does not start");
-        self.read(name).trim().parse().unwrap()
+        await_pid(self.0.path().join(name))
     }
 
     /// The place in the trace at which a process gets a signal.
     fn place_of(&self, signal: &str, pid: i32) -> Option<usize> {
-        self.read("calls").find(&format!("kill({pid}, {signal}"))
+        self.calls().find(&format!("kill({pid}, {signal}"))
     }
 }
 
@@ -77,7 +76,7 @@ fn a_job_is_stopped_and_ended_without_reading_other_processes() {
         }
         strace.wait();
         assert!(is_sent, "{name}");
-        let calls = folder.read("calls");
+        let calls = folder.calls();
         assert!(calls.contains(&format!("/proc/{worker}/")), "{name}");
         assert!(!calls.contains(&format!("/proc/{}/", server.pid())), "{name}");
     }
