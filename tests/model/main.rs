@@ -16,6 +16,7 @@
 
 mod book;
 mod case;
+#[allow(dead_code, reason = "only the simulator has tables of cases")]
 #[path = "../support/effort.rs"]
 mod effort;
 mod entries;

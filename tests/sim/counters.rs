@@ -4,6 +4,7 @@ use portalock::protocol::Mutant;
 
 use crate::agenda::{MS, SECOND};
 use crate::dice::Dice;
+use crate::effort::share_of;
 use crate::setup::Setup;
 use crate::world::{Outcome, World};
 
@@ -33,7 +34,9 @@ fn is_fair(outcome: &Outcome) -> bool {
 
 #[test]
 fn nobody_starves_when_the_counter_jumps() {
-    for (jumps, seed) in JUMPS.iter().flat_map(|jumps| (1..=SEEDS).map(move |seed| (jumps, seed))) {
+    for (jumps, seed) in
+        JUMPS.iter().flat_map(|jumps| (1..=share_of(SEEDS)).map(move |seed| (jumps, seed)))
+    {
         let outcome = run(seed, jumps, None);
         let Outcome { violation, most_overtaken, .. } = &outcome;
         assert!(is_fair(&outcome), "{jumps:?}, seed {seed}: {violation:?}, {most_overtaken}");

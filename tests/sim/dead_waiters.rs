@@ -5,6 +5,7 @@ use portalock::protocol::Mutant;
 
 use crate::agenda::{MS, Moment, SECOND};
 use crate::dice::Dice;
+use crate::effort::share_of;
 use crate::faults::Fault;
 use crate::network::Buffers;
 use crate::scenarios::session;
@@ -55,7 +56,7 @@ pub fn queue(dice: &mut Dice, hosts: &[usize], hold: Moment) -> Setup {
 fn a_lock_does_not_stay_with_any_number_of_dead_waiters() {
     for (dead, seeds) in [(5, 24), (30, 24), (100, 24), (1_000, 6)] {
         let mut worst = 0;
-        for seed in 0..seeds {
+        for seed in 0..share_of(seeds) {
             let mut dice = Dice::with_seed(seed);
             let mut hosts = vec![0; dead + 1];
             hosts[0] = seed as usize % 2;

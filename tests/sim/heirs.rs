@@ -5,7 +5,7 @@ use portalock::protocol::Mutant;
 
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::arrivals::{Pace, has_patient_waiter_got_it, member, world};
-use crate::effort::is_brief;
+use crate::effort::sample_of;
 use crate::faults::Fault;
 use crate::host::Doing;
 use crate::setup::Role;
@@ -66,7 +66,7 @@ impl Scene {
                 }
             }
         }
-        scenes.into_iter().step_by(if is_brief() { 7 } else { 1 }).collect()
+        sample_of(scenes).collect()
     }
 
     fn world(self, crash: Option<Moment>, mutant: Option<Mutant>) -> World {

@@ -5,6 +5,7 @@ use portalock::protocol::Mutant;
 
 use crate::agenda::{MS, SECOND, span};
 use crate::dice::Dice;
+use crate::effort::share_of;
 use crate::faults::Fault;
 use crate::node::{Ids, Lists};
 use crate::operator::NO_LINE;
@@ -80,7 +81,7 @@ fn runs(
 }
 
 fn must_hold(scenario: fn(&mut Dice) -> Setup, lists: Lists, most_lists: u64) {
-    for (seed, outcome) in (1..).zip(runs(scenario, lists, None)) {
+    for (seed, outcome) in (1..=share_of(SEEDS)).zip(runs(scenario, lists, None)) {
         assert_eq!(outcome.violation, None, "{lists:?}, seed {seed}");
         let count = outcome.stats.full_lists;
         assert!(count <= most_lists, "{lists:?}, seed {seed}: {count} full lists");

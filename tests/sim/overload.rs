@@ -6,7 +6,7 @@ use portalock::protocol::Mutant;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::arrivals::{Pace, has_patient_waiter_got_it, member, world};
 use crate::dice::Dice;
-use crate::effort::{is_brief, share_of};
+use crate::effort::{is_brief, sample_of, share_of};
 use crate::faults::Fault;
 use crate::heirs::{cancelled_after, signs_of_overload};
 use crate::scenarios::HELD;
@@ -118,19 +118,25 @@ impl Flood {
     }
 }
 
-fn each_load_and_distance(flood: Flood) {
-    for load in LOADS {
-        for round_trip in [MS, 10 * MS] {
-            Flood { load, round_trip, ..flood }.must_serve(70);
+fn each_load_and_distance(floods: &[Flood]) {
+    let mut cases = Vec::new();
+    for &flood in floods {
+        for load in LOADS {
+            cases.extend([MS, 10 * MS].map(|round_trip| Flood { load, round_trip, ..flood }));
         }
+    }
+    for case in sample_of(cases) {
+        case.must_serve(70);
     }
 }
 
 #[test]
 fn own_connections_that_leave_early_get_most_of_the_possible_grants() {
-    each_load_and_distance(Flood { limit: Limit::Timeout, ..FAR });
-    each_load_and_distance(Flood { limit: Limit::Deadline, ..FAR });
-    each_load_and_distance(Flood { fencing: true, ..FAR });
+    each_load_and_distance(&[
+        Flood { limit: Limit::Timeout, ..FAR },
+        Flood { limit: Limit::Deadline, ..FAR },
+        Flood { fencing: true, ..FAR },
+    ]);
 }
 
 #[test]
@@ -143,10 +149,12 @@ fn own_connections_near_the_server_need_not_leave_early() {
 
 #[test]
 fn shared_connections_get_most_of_the_possible_grants() {
-    for limit in [Limit::Timeout, Limit::Deadline, Limit::Cancel] {
-        each_load_and_distance(Flood { limit, ..SHARED });
-    }
-    each_load_and_distance(Flood { fencing: true, ..SHARED });
+    each_load_and_distance(&[
+        Flood { limit: Limit::Timeout, ..SHARED },
+        Flood { limit: Limit::Deadline, ..SHARED },
+        Flood { limit: Limit::Cancel, ..SHARED },
+        Flood { fencing: true, ..SHARED },
+    ]);
 }
 
 /// With more shared connections than seats, the heirs take over places in the line.

@@ -5,6 +5,7 @@ use portalock::protocol::Mutant;
 
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dice::Dice;
+use crate::effort::share_of;
 use crate::faults::Fault;
 use crate::network::Buffers;
 use crate::scenarios::{HELD, session, silent_holder};
@@ -70,7 +71,7 @@ fn a_crowd_with_the_default_timeout_passes_a_dead_writer_in_its_first_acquire() 
 #[test]
 fn a_stream_of_short_acquires_passes_a_dead_writer() {
     for wait in [Wait::Once, Wait::For(span(500 * MS))] {
-        for seed in 1..=4 {
+        for seed in 1..=share_of(4) {
             run(seed, |dice| crowd(dice, 30, wait, SECOND, 3 * SECOND));
         }
     }

@@ -17,7 +17,7 @@ use portalock::simulation::SCRIPTS;
 use self::plan::{Fault, Kind, Plan, Role};
 use self::world::World;
 use crate::agenda::{MS, Moment, SECOND};
-use crate::effort::share_of;
+use crate::effort::{sample_of, share_of};
 use crate::runs::setting;
 use crate::scripts::{CacheFault, Engine};
 
@@ -113,7 +113,7 @@ fn a_grant_costs_the_same_with_any_number_of_waiters() {
 /// Host 7 has one thread, which begins to wait at 1 s. It fails at some moment on its way to a permit.
 #[test]
 fn a_waiter_that_dies_or_stalls_delays_one_slot() {
-    for at in (1_030..1_300).step_by(30) {
+    for at in sample_of((1_030..1_300).step_by(30)) {
         for fault in [Fault::Stop(7, 60 * SECOND), Fault::Crash(7)] {
             let roles = crowd(36, 16)
                 .filter(|role| role.host != 7)
@@ -172,7 +172,7 @@ fn free_permits_do_not_stay_with_any_number_of_dead_waiters() {
         [(false, false), (true, false), (false, true), (true, true)].map(|kind| (crowd, kind))
     });
     for (seed, ((dead, processes), (reconnects, holders_die))) in
-        (0..).zip(crowds.chain([((1_000, 200), (false, true))]))
+        sample_of((0..).zip(crowds.chain([((1_000, 200), (false, true))])))
     {
         if setting("PORTALOCK_SIM_SEED").is_some_and(|traced| traced != seed) {
             continue;
