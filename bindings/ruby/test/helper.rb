@@ -163,10 +163,12 @@ class PortalockTest < Minitest::Test
   end
 
   def eventually(what = "it", seconds: LONG)
-    deadline = now + seconds
+    begun = now
     until (value = yield)
-      flunk("#{what} did not come true") if now > deadline
-      sleep 0.005
+      waited = now - begun
+      flunk("#{what} did not come true") if waited > seconds
+      # Many checks open a connection or read a journal, so a long wait has longer pauses.
+      sleep((waited / 16).clamp(0.005, 0.05))
     end
     value
   end
