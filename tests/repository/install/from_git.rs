@@ -17,7 +17,8 @@ const GLOB: &str = r#", glob: "bindings/ruby/*.gemspec""#;
 const CARGO_CONFIG: &str = "[profile.dev.package]
     memchr.opt-level = 0
     redis.opt-level = 0
-    serde_json.opt-level = 0";
+    serde_json.opt-level = 0
+    uuid.opt-level = 0";
 
 /// A user's empty folder, and a repository with the sources as they are now.
 struct Project {
