@@ -34,12 +34,12 @@ fn is_fair(outcome: &Outcome) -> bool {
 
 #[test]
 fn nobody_starves_when_the_counter_jumps() {
-    for (jumps, seed) in
-        JUMPS.iter().flat_map(|jumps| (1..=share_of(SEEDS)).map(move |seed| (jumps, seed)))
-    {
-        let outcome = run(seed, jumps, None);
-        let Outcome { violation, most_overtaken, .. } = &outcome;
-        assert!(is_fair(&outcome), "{jumps:?}, seed {seed}: {violation:?}, {most_overtaken}");
+    for jumps in JUMPS {
+        for seed in 1..=share_of(SEEDS) {
+            let outcome = run(seed, jumps, None);
+            let Outcome { violation, most_overtaken, .. } = &outcome;
+            assert!(is_fair(&outcome), "{jumps:?}, seed {seed}: {violation:?}, {most_overtaken}");
+        }
     }
 }
 

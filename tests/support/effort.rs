@@ -12,7 +12,8 @@ pub fn share_of(all: u64) -> u64 {
     if is_brief() { all.div_ceil(8) } else { all }
 }
 
-/// Returns the cases that this run tries. The step is a prime, so that each setting of a table of combinations varies.
+/// Returns the cases that this run tries. A brief run takes every seventh: in a table of combinations, every eighth would
+/// always have the same value of the last flags.
 pub fn sample_of<T>(all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
     all.into_iter().step_by(if is_brief() { 7 } else { 1 })
 }
