@@ -48,7 +48,7 @@
 /**
  * The minor version. It rises when something is added.
  */
-#define PORTALOCK_VERSION_MINOR 8
+#define PORTALOCK_VERSION_MINOR 9
 
 /**
  * The patch version. It rises when something is fixed.
@@ -58,7 +58,7 @@
 /**
  * The whole version. `pl_version` returns the version of the library at run time.
  */
-#define PORTALOCK_VERSION_STRING "0.8.0"
+#define PORTALOCK_VERSION_STRING "0.9.0"
 
 
 /**
@@ -2675,7 +2675,7 @@ const char *pl_status_name(pl_status status);
 bool pl_status_retryable(pl_status status);
 
 /**
- * Returns the version of the library at run time, such as `"0.8.0"`. The `PORTALOCK_VERSION_…` macros have
+ * Returns the version of the library at run time, such as `"0.9.0"`. The `PORTALOCK_VERSION_…` macros have
  * the version of the header. The string lives forever. Thread-safe.
  */
 const char *pl_version(void);

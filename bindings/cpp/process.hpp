@@ -22,6 +22,6 @@ template <class Callable> void set_log_handler(log_level level, Callable &&calla
     detail::ask(pl_set_log_handler, static_cast<pl_log_level>(level), handler).check();
 }
 
-/// Returns the version of the library at run time, such as "0.8.0". PORTALOCK_VERSION_STRING has the version
+/// Returns the version of the library at run time, such as "0.9.0". PORTALOCK_VERSION_STRING has the version
 /// of the header.
 inline std::string_view version() noexcept { return pl_version(); }
