@@ -27,14 +27,25 @@ fn main() {
     assets::make();
 }
 
+/// Cargo passes `rustc-cdylib-link-arg` on to every shared library that depends on this crate. So
+/// our name goes into `rustc-link-arg`, which stays within this package.
 fn name_the_shared_object() {
     let os = std::env::var("CARGO_CFG_TARGET_OS").unwrap_or_default();
     let major = std::env::var("CARGO_PKG_VERSION_MAJOR").unwrap_or_default();
-    let arguments = match os.as_str() {
-        // The keep-alive thread runs this code, so dlclose must not unload it.
-        "linux" | "freebsd" => format!("-Wl,-soname,libportalock.so.{major},-z,nodelete"),
-        "macos" => format!("-Wl,-install_name,@rpath/libportalock.{major}.dylib"),
-        _ => return,
-    };
-    println!("cargo:rustc-cdylib-link-arg={arguments}");
+    match os.as_str() {
+        "linux" | "freebsd" => {
+            println!("cargo:rustc-link-arg=-Wl,-soname,libportalock.so.{major}");
+            // The command gets that argument too, but must not pass for the library.
+            if cfg!(feature = "command") {
+                println!("cargo:rustc-link-arg-bins=-Wl,-soname,portalock");
+            }
+            // The keep-alive thread runs this code, so dlclose must unload no library that has it.
+            println!("cargo:rustc-cdylib-link-arg=-Wl,-z,nodelete");
+        }
+        // The linker ignores an install name for a program.
+        "macos" => {
+            println!("cargo:rustc-link-arg=-Wl,-install_name,@rpath/libportalock.{major}.dylib");
+        }
+        _ => {}
+    }
 }

@@ -3,14 +3,18 @@
 //! `PORTALOCK_UPDATE_HEADER` writes include/portalock.symbols anew (`./dev headers` sets it).
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
 
 use crate::support::program::{library, root};
 
 fn tool(program: &str, args: &[&str]) -> String {
-    let library = library();
-    let outcome = Command::new(program).args(args).arg(&library).output().unwrap();
-    assert!(outcome.status.success());
+    tool_on(&library(), program, args)
+}
+
+fn tool_on(file: &Path, program: &str, args: &[&str]) -> String {
+    let outcome = Command::new(program).args(args).arg(file).output().unwrap();
+    assert!(outcome.status.success(), "{outcome:?}");
     String::from_utf8(outcome.stdout).unwrap()
 }
 
@@ -42,4 +46,30 @@ fn the_shared_library_needs_only_system_libraries() {
     for line in needed {
         assert!(known.iter().any(|name| line.contains(name)), "{line}");
     }
+}
+
+/// The dependency has our build script and no code, because only that script matters here.
+#[test]
+fn a_dependent_rust_library_keeps_its_name_and_stays_loaded() {
+    let dir = tempfile::tempdir().unwrap();
+    let write_crate = |name: &str, dependency: &str| {
+        let folder = dir.path().join(name);
+        let manifest = format!(
+            "[package]\nname = '{name}'\nedition = '2024'\n\
+             [lib]\npath = 'lib.rs'\ncrate-type = ['cdylib', 'rlib']\n\
+             [dependencies]\n{dependency}"
+        );
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join("Cargo.toml"), manifest).unwrap();
+        std::fs::write(folder.join("lib.rs"), "").unwrap();
+        folder
+    };
+    std::fs::copy(root().join("build.rs"), write_crate("portalock", "").join("build.rs")).unwrap();
+    let dependent = write_crate("mine", "portalock.path = '../portalock'");
+    let target = dependent.to_str().unwrap();
+    let build = ["build", "--offline", "--target-dir", target, "--manifest-path"];
+    tool_on(&dependent.join("Cargo.toml"), env!("CARGO"), &build);
+
+    let dynamic = tool_on(&dependent.join("debug/libmine.so"), "readelf", &["-d"]);
+    assert!(!dynamic.contains("libportalock") && dynamic.contains("NODELETE"), "{dynamic}");
 }
