@@ -4,7 +4,7 @@
 use std::cell::UnsafeCell;
 use std::os::fd::RawFd;
 use std::ptr;
-use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicPtr, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, Once};
 use std::time::{Duration, Instant};
 
@@ -28,6 +28,11 @@ static LATEST_LOOKUP: Mutex<Option<Instant>> = Mutex::new(None);
 /// How many values of `RunningLookup` exist.
 static RUNNING_LOOKUPS: AtomicU32 = AtomicU32::new(0);
 static FORKING: Forking = Forking(UnsafeCell::new(None));
+/// The id of the process that forks, between our handlers before and after the fork. Otherwise 0.
+/// Handlers that the program has registered before ours run in between, and may call the library.
+static FORKING_PROCESS: AtomicU32 = AtomicU32::new(0);
+/// The thread that forks, while `FORKING_PROCESS` is set.
+static FORKING_THREAD: AtomicUsize = AtomicUsize::new(0);
 
 /// Keeps the guards from the handler before a fork until the handler after it.
 struct Forking(UnsafeCell<Option<Guards>>);
@@ -89,9 +94,18 @@ extern "C" fn before_fork() {
     let guards = Guards { sockets: sockets(), _latest_lookup: latest_lookup };
     // SAFETY: this thread holds the mutex; see `Forking`.
     unsafe { *FORKING.0.get() = Some(guards) };
+    FORKING_THREAD.store(this_thread(), Ordering::Relaxed);
+    FORKING_PROCESS.store(std::process::id(), Ordering::Release);
+}
+
+/// Identifies the calling thread. `thread::current` may allocate, which can deadlock during a fork.
+fn this_thread() -> usize {
+    // SAFETY: the function has no preconditions.
+    unsafe { libc::pthread_self() as usize }
 }
 
 extern "C" fn in_parent() {
+    FORKING_PROCESS.store(0, Ordering::Relaxed);
     // SAFETY: as above.
     drop(unsafe { (*FORKING.0.get()).take() });
 }
@@ -100,6 +114,10 @@ extern "C" fn in_parent() {
 /// death, as long as the child lives. The close sends nothing to the server, because the parent still has the
 /// sockets open.
 extern "C" fn in_child() {
+    // `generation` may have run this function already, for an older handler of the program.
+    if FORKING_PROCESS.swap(0, Ordering::Relaxed) == 0 {
+        return;
+    }
     GENERATION.fetch_add(1, Ordering::Relaxed);
     RUNNING_LOOKUPS.store(0, Ordering::Relaxed);
     // SAFETY: only the thread that holds the mutex of `SOCKETS` uses this cell. The thread that forked has locked it in
@@ -114,6 +132,39 @@ extern "C" fn in_child() {
     }
 }
 
+/// Returns the generation of this process, even in a child that has not reached our handler yet.
+/// An older handler that frees the inherited locks would otherwise release them for the parent.
+fn generation() -> u32 {
+    let forking = FORKING_PROCESS.load(Ordering::Relaxed);
+    if forking != 0 && forking != std::process::id() {
+        in_child();
+    }
+    GENERATION.load(Ordering::Relaxed)
+}
+
+/// Unlocks the mutexes of a fork while an older fork handler calls the library in the parent. A
+/// call that opens or closes a socket, or waits for a thread that does, would otherwise deadlock.
+pub(crate) struct SuspendedFork(());
+
+impl SuspendedFork {
+    /// Returns `None` unless the calling thread is inside a fork, on the parent's side.
+    pub(crate) fn begin() -> Option<Self> {
+        let forking = FORKING_PROCESS.load(Ordering::Acquire);
+        let is_forking = forking != 0 && FORKING_THREAD.load(Ordering::Relaxed) == this_thread();
+        if !is_forking || forking != std::process::id() {
+            return None;
+        }
+        in_parent();
+        Some(Self(()))
+    }
+}
+
+impl Drop for SuspendedFork {
+    fn drop(&mut self) {
+        before_fork();
+    }
+}
+
 /// The number of forks that lead to a process. An object with another number was made by a parent of this
 /// process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +174,7 @@ impl Generation {
     /// Returns the generation of this process. The first call installs the handlers that count forks.
     pub(crate) fn now() -> Self {
         install_handlers();
-        Self(GENERATION.load(Ordering::Relaxed))
+        Self(generation())
     }
 
     pub(crate) fn number(self) -> u32 {
@@ -132,7 +183,7 @@ impl Generation {
 
     /// Returns whether this process made the object.
     pub(crate) fn is_ours(self) -> bool {
-        self.0 == GENERATION.load(Ordering::Relaxed)
+        self.0 == generation()
     }
 
     /// Fails with `Forked` unless this process made the object.

@@ -1,12 +1,11 @@
 //! What every function does at the boundary: it checks the arguments, and lets no panic out.
 
 use std::ffi::{CStr, c_char, c_void};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use super::error::{pl_error, store_error};
 use super::sanitizer;
-use super::shield::{Uncancelled, invalid};
+use super::shield::{invalid, shield};
 use super::status::{PL_DEFAULT, PL_OK, PL_WAIT_FOREVER, pl_status};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
@@ -14,8 +13,7 @@ use crate::base::options::{MAX_SPAN, Wait};
 /// Runs the body of a function that can fail. Turns its error, or its panic, into a status and an error
 /// object.
 pub(super) fn guard(error: *mut *mut pl_error, body: impl FnOnce() -> Result<()>) -> pl_status {
-    let _uncancelled = Uncancelled::begin();
-    let outcome = catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|_| Err(panicked()));
+    let outcome = shield(None, || Some(body())).unwrap_or_else(|| Err(panicked()));
     match outcome {
         Ok(()) => {
             store_error(error, None);

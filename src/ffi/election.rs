@@ -88,8 +88,10 @@ pub extern "C" fn pl_election_new(
         let context = Context::new(callback.context, callback.drop);
         check_place("election", election)?;
         let call = callback.call.ok_or_else(|| invalid("the callback is NULL"))?;
+        // The guard holds the first callback back until the program has the election's handle.
         let output = Arc::new(Mutex::new(()));
-        let (_unwritten, written) = (lock(&output), output.clone());
+        let _unwritten = lock(&output);
+        let written = output.clone();
         let tell = move |term: &Term| {
             drop(lock(&written));
             let (kind, status, reason, token, message) = match term {

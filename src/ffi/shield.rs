@@ -4,22 +4,24 @@ use std::ffi::c_int;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::base::error::{Error, Status};
+use crate::base::fork::SuspendedFork;
 
-/// Runs the body of a function that cannot fail. Returns `otherwise` if it panics.
+/// Runs the body of an exported function, and returns `otherwise` if it panics. `pthread_cancel`
+/// does not end the thread meanwhile.
 pub(super) fn shield<T>(otherwise: T, body: impl FnOnce() -> T) -> T {
+    let _uncancelled = Uncancelled::begin();
+    let _suspended_fork = SuspendedFork::begin();
     catch_unwind(AssertUnwindSafe(body)).unwrap_or(otherwise)
 }
 
-/// Runs the body of a function that returns nothing. Catches a panic, and keeps `pthread_cancel` from ending the thread
-/// meanwhile.
+/// Runs the body of a function that returns nothing.
 pub(super) fn complete(body: impl FnOnce()) {
-    let _uncancelled = Uncancelled::begin();
     shield((), body);
 }
 
 /// While this value lives, `pthread_cancel` does not end the thread. A cancellation would unwind the stack through Rust
 /// functions, which aborts the process.
-pub(super) struct Uncancelled {
+struct Uncancelled {
     before: c_int,
 }
 
@@ -28,7 +30,7 @@ impl Uncancelled {
     /// `PTHREAD_CANCEL_DISABLE`.
     const DISABLE: c_int = if cfg!(target_vendor = "apple") { 0 } else { 1 };
 
-    pub(super) fn begin() -> Self {
+    fn begin() -> Self {
         Self { before: Self::set(Self::DISABLE) }
     }
 
@@ -47,7 +49,7 @@ impl Uncancelled {
 /// Android cannot cancel threads.
 #[cfg(target_os = "android")]
 impl Uncancelled {
-    pub(super) fn begin() -> Self {
+    fn begin() -> Self {
         Self { before: 0 }
     }
 

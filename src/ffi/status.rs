@@ -2,7 +2,6 @@
 
 use std::ffi::{CStr, c_char};
 
-use super::shield::shield;
 use crate::base::error::Status;
 
 /// The result of a call: `PL_OK`, or one of the other statuses below. Numbers are never reused. Later
@@ -110,7 +109,8 @@ pub const PL_LOSS_UNRESERVED: pl_loss_reason = 8;
 /// lives forever. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_status_name(status: pl_status) -> *const c_char {
-    shield(c"PL_UNKNOWN", || name_of(status)).as_ptr()
+    // A signal handler may call this function, so it must not use `shield`.
+    name_of(status).as_ptr()
 }
 
 /// Returns whether a call that ended with this status can succeed later without any change by the caller, like

@@ -43,8 +43,8 @@ impl OwnSocket {
 
 impl Drop for OwnSocket {
     fn drop(&mut self) {
-        let mut sockets = sockets();
         if self.generation.is_ours() {
+            let mut sockets = sockets();
             let number = self.socket.as_raw_fd();
             sockets.retain(|other| *other != number);
             // SAFETY: nothing else drops the socket.
