@@ -19,7 +19,10 @@
  * - Times are in milliseconds. Negative times are refused, except PL_WAIT_FOREVER and PL_DEFAULT in functions
  *   that take them.
  * - After a fork, the handles of the parent return PL_FORKED in the child, and the parent keeps its locks. The
- *   child can make its own client.
+ *   child can make its own client. Handlers of pthread_atfork may free handles. A prepare handler that takes a
+ *   mutex under which the library is called has to be registered after the first pl_client_new.
+ * - Only the call of its drop tells for certain that a callback's context is unused. So link a plug-in that
+ *   sets callbacks with -z nodelete. With a loop such as asio's, cancel the acquires before the loop stops.
  * - A thread that pthread_cancel ends during a call ends after it. Use pl_lock_cancel to end a wait.
  * - Stack. A thread or coroutine that calls the library needs 32 KB of free stack: 64 KB with TLS, and 256 KB
  *   with a debug build of the library. Callbacks have 2 MB.
@@ -389,10 +392,9 @@ typedef int32_t pl_log_level;
  * `released`, `lost` or `failed`). A value with spaces, quotes, `=` or non-ASCII characters is in double
  * quotes, and escaped as in Rust. Later versions may add fields and lines.
  *
- * `call` may run on any thread, and on several threads at the same time. It must not call the library. It
- * must be quick, because the keep-alive thread may run it. It must not throw an exception, and must not
- * leave by `longjmp`. `drop` is called exactly once, when the library will not call `call` again, and never
- * on the keep-alive thread.
+ * `call` must not call the library, must not throw an exception, and must not leave by `longjmp`.
+ * The function that sets the handler says on which threads it runs. `drop` is called exactly once,
+ * when the library will not call `call` again, and never on the keep-alive thread.
  */
 typedef struct pl_log_handler {
   /**
@@ -1827,13 +1829,54 @@ pl_status pl_lock_on_lost(struct pl_lock *lock,
  * After this call there are no callbacks and no events of this lock.
  *
  * If a callback of this lock is running, the call waits until it returns, unless the call comes from within
- * a callback. It waits for nothing else.
+ * a callback. It never waits for the server.
+ *
+ * It also waits up to 100 ms for the `drop` of this lock's callbacks, unless it runs on the
+ * callback thread. After such a wait has timed out, no call waits until that thread has caught up.
+ * So only `drop` tells for certain that a context is unused.
  */
 void pl_lock_free(struct pl_lock *lock);
 
 /**
- * Sets the log handler of this process, and replaces the one before. Without a call of this function or
- * of `pl_log_event_fd` the library logs nothing. A forked child has to call it again. Thread-safe.
+ * Sets the log handler of this process, and replaces the one before, of either kind. The library
+ * logs nothing without a handler or `pl_log_event_fd`. A forked child has to set its handler again.
+ *
+ * `call` gets one line at a time from a queue, on a thread that does nothing else. It may block
+ * for ever: locks stay held, and losses are reported. The queue is full at 4096 lines. Then it
+ * drops lines, and a later line has their number in the field `dropped`.
+ *
+ * Call `pl_log_flush` before you exit or remove the handler, or its last lines may be lost. If a
+ * queued handler replaces it, that one gets the rest, once a running `call` has returned.
+ *
+ * @param level    the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
+ * @param handler  the handler; its `drop` is called also if this function fails
+ * @param error    receives the error; may be `NULL`
+ * @retval PL_TOO_MANY_FILES  this process, or the system, can open no more files
+ * @retval PL_INTERNAL        the thread cannot start
+ * @return any other status is as in `pl_set_log_handler`
+ */
+pl_status pl_set_log_handler_queued(pl_log_level level,
+                                    struct pl_log_handler handler,
+                                    struct pl_error **error);
+
+/**
+ * Waits until the handler of `pl_set_log_handler_queued` has taken all lines that were logged
+ * before this call. If that handler was replaced, the call also waits for its `drop`.
+ *
+ * @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year)
+ * @param error       receives the error; may be `NULL`
+ * @retval PL_OK       no such line is left, or this process has never set a queued handler
+ * @retval PL_TIMEOUT  the handler has not taken the lines in time
+ * @retval PL_INVALID  the timeout is not valid
+ */
+pl_status pl_log_flush(int64_t timeout_ms, struct pl_error **error);
+
+/**
+ * Like `pl_set_log_handler_queued`, but without a queue or a thread. `call` runs on whichever
+ * thread logs, and on several at the same time.
+ *
+ * **A handler that blocks can give a lock two holders.** It stops the keep-alive thread, so locks
+ * are lost, and no callback or event says so. Even `fprintf` and `syslog` block if the log stalls.
  *
  * @param level    the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
  * @param handler  the handler; its `drop` is called also if this function fails

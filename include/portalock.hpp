@@ -949,8 +949,8 @@ struct want {
     pl_hold hold = 0;
 };
 
-/// The kinds of release that take no time limit.
-enum class leaving { plain, unused, nowait };
+/// The kinds of release that take no time limit. `unreported` is a plain one whose result nobody reads.
+enum class leaving { plain, unused, nowait, unreported };
 
 /// Names a thread. The id alone would not do, because a new thread can get that of one that has ended.
 using thread_mark = std::pair<std::thread::id, steady::time_point>;
@@ -1138,7 +1138,7 @@ public:
         const pl_hold hold = only.value_or(is_counted(hold_) ? hold_ : pl_lock_latest_hold(handle()));
         if (is_counted(hold) && has_other_readers()) {
             guard.unlock();
-            outcome held = how == leaving::nowait ? believed_held(hold) : still_held(hold);
+            outcome held = how == leaving::nowait ? believed_held(hold) : still_held(hold, how, confirm_ms);
             guard.lock();
             if (is_counted(hold) && has_other_readers()) {
                 remove_reader(locker);
@@ -1291,10 +1291,17 @@ private:
 
     /// Returns the result of a release, for a reader that leaves while other readers continue to hold the
     /// lock.
-    outcome still_held(pl_hold hold) noexcept
+    outcome still_held(pl_hold hold, leaving how, std::int64_t confirm_ms) noexcept
     {
-        outcome held = ask(pl_hold_check, handle(), hold);
-        return held.is(errc::timeout) ? outcome(PL_LOST) : std::move(held);
+        const steady::time_point begun = steady::now();
+        outcome checked = ask(pl_hold_check, handle(), hold);
+        if (!checked.is(errc::timeout) || how == leaving::unreported)
+            return checked;
+        // A check gives up during a stall that the hold survives. So wait as a single reader's release does.
+        const bool is_timed = confirm_ms >= 0;
+        const std::int64_t left_ms = is_timed ? confirm_ms - to_ms(steady::now() - begun) : pl_lock_certain_for(handle());
+        outcome verified = ask(pl_hold_verify, handle(), hold, std::max<std::int64_t>(left_ms, 0));
+        return verified.is(errc::timeout) && !is_timed ? outcome(PL_LOST) : std::move(verified);
     }
 
     /// The same without a wait. A verification without time tells a loss from a doubt.
@@ -1569,6 +1576,13 @@ template <class Callback, class Call, class Callable> Callback callback(Call cal
     return {new kept(std::forward<Callable>(callable)), call, destroy<kept>};
 }
 
+/// Makes a callable the log handler, through this function of the C interface.
+template <class Setter, class Callable> outcome set_handler(Setter setter, log_level level, Callable &&callable)
+{
+    auto handler = callback<pl_log_handler>(call_log<std::decay_t<Callable>>, std::forward<Callable>(callable));
+    return ask(setter, static_cast<pl_log_level>(level), handler);
+}
+
 } // namespace PORTALOCK_RELEASE
 } // namespace detail
 
@@ -1682,7 +1696,7 @@ public:
 
     /// Releases the lock. Does not report a loss, but the callback of on_lost() does, unless the object is
     /// destroyed before it runs. It can block, as release() does.
-    [[PORTALOCK_ABI]] void unlock() noexcept { leave(); }
+    [[PORTALOCK_ABI]] void unlock() noexcept { leave(-1, {}, detail::leaving::unreported); }
 
     /// Locks together with other readers. Otherwise like lock(). The readers of this object share one grant.
     /// - In the first second of a grant, a reader joins it unless a writer of this object waits.
@@ -1731,7 +1745,7 @@ public:
     }
 
     /// Releases the lock, like unlock().
-    [[PORTALOCK_ABI]] void unlock_shared() noexcept { leave(); }
+    [[PORTALOCK_ABI]] void unlock_shared() noexcept { leave(-1, {}, detail::leaving::unreported); }
 
     // Functions that only a distributed lock has.
 
@@ -2264,14 +2278,14 @@ public:
 #endif
 
     /// Releases the lock like mutex::unlock(). Only release() reports a loss.
-    [[PORTALOCK_ABI]] ~hold_guard() { leave(detail::leaving::plain); }
+    [[PORTALOCK_ABI]] ~hold_guard() { leave(detail::leaving::unreported); }
     /// Takes the grant over. The other guard is empty after this.
     [[PORTALOCK_ABI]] hold_guard(hold_guard &&other) noexcept { *this = std::move(other); }
     /// Releases the grant of this guard, and takes the other one over. The other guard is empty after this.
     [[PORTALOCK_ABI]] hold_guard &operator=(hold_guard &&other) noexcept
     {
         if (this != &other) {
-            leave(detail::leaving::plain);
+            leave(detail::leaving::unreported);
             turns_ = other.turns_.exchange(nullptr);
             grant_ = std::exchange(other.grant_, {});
         }
@@ -3321,26 +3335,41 @@ private:
 
 // --- The process -------------------------------------------------------------------------------------
 
-/// Sets the log handler of this process, `callable(log_level, std::string_view)`. The library may call it
-/// from several threads at the same time, and it must not call the library. Unlike other callables it is kept
-/// until the process ends, or until another handler is set. `ec` is errc::unsupported if the program already
-/// has a logger for Rust's `log` crate.
+/// Sets the log handler of this process, `callable(log_level, std::string_view)`. It gets its lines from a bounded
+/// queue, on a thread of its own, and may block: see pl_set_log_handler_queued(). It must not call the library. Unlike
+/// other callables it is kept until the process ends, or until another handler is set. `ec` is errc::unsupported if
+/// the program already has a logger for Rust's `log` crate.
+template <class Callable>
+void set_log_handler_queued(log_level level, Callable &&callable, std::error_code &ec) noexcept
+{
+    detail::set_handler(pl_set_log_handler_queued, level, std::forward<Callable>(callable)).store(ec);
+}
+
+/// The same, but throws in place of setting `ec`.
+template <class Callable> void set_log_handler_queued(log_level level, Callable &&callable)
+{
+    detail::set_handler(pl_set_log_handler_queued, level, std::forward<Callable>(callable)).check();
+}
+
+/// Waits until the queued handler has taken the lines that were logged so far. Call it before you exit. Returns
+/// `false` if the time is up first, or is longer than a year.
+template <class Rep, class Period> bool log_flush(std::chrono::duration<Rep, Period> limit) noexcept
+{
+    return pl_log_flush(std::max<std::int64_t>(detail::to_ms(limit), 0), nullptr) == PL_OK;
+}
+
+/// Like set_log_handler_queued(), but the library calls the handler on whichever thread logs, and on several at the
+/// same time. **A handler that blocks can give a lock two holders**, because it stops the keep-alive thread.
 template <class Callable>
 void set_log_handler(log_level level, Callable &&callable, std::error_code &ec) noexcept
 {
-    using kept = std::decay_t<Callable>;
-    auto handler =
-        detail::callback<pl_log_handler>(detail::call_log<kept>, std::forward<Callable>(callable));
-    detail::ask(pl_set_log_handler, static_cast<pl_log_level>(level), handler).store(ec);
+    detail::set_handler(pl_set_log_handler, level, std::forward<Callable>(callable)).store(ec);
 }
 
 /// The same, but throws in place of setting `ec`.
 template <class Callable> void set_log_handler(log_level level, Callable &&callable)
 {
-    using kept = std::decay_t<Callable>;
-    auto handler =
-        detail::callback<pl_log_handler>(detail::call_log<kept>, std::forward<Callable>(callable));
-    detail::ask(pl_set_log_handler, static_cast<pl_log_level>(level), handler).check();
+    detail::set_handler(pl_set_log_handler, level, std::forward<Callable>(callable)).check();
 }
 
 /// Returns the version of the library at run time, such as "0.9.0". PORTALOCK_VERSION_STRING has the version

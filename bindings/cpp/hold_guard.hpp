@@ -43,14 +43,14 @@ public:
 #endif
 
     /// Releases the lock like mutex::unlock(). Only release() reports a loss.
-    [[PORTALOCK_ABI]] ~hold_guard() { leave(detail::leaving::plain); }
+    [[PORTALOCK_ABI]] ~hold_guard() { leave(detail::leaving::unreported); }
     /// Takes the grant over. The other guard is empty after this.
     [[PORTALOCK_ABI]] hold_guard(hold_guard &&other) noexcept { *this = std::move(other); }
     /// Releases the grant of this guard, and takes the other one over. The other guard is empty after this.
     [[PORTALOCK_ABI]] hold_guard &operator=(hold_guard &&other) noexcept
     {
         if (this != &other) {
-            leave(detail::leaving::plain);
+            leave(detail::leaving::unreported);
             turns_ = other.turns_.exchange(nullptr);
             grant_ = std::exchange(other.grant_, {});
         }

@@ -108,7 +108,7 @@ public:
 
     /// Releases the lock. Does not report a loss, but the callback of on_lost() does, unless the object is
     /// destroyed before it runs. It can block, as release() does.
-    [[PORTALOCK_ABI]] void unlock() noexcept { leave(); }
+    [[PORTALOCK_ABI]] void unlock() noexcept { leave(-1, {}, detail::leaving::unreported); }
 
     /// Locks together with other readers. Otherwise like lock(). The readers of this object share one grant.
     /// - In the first second of a grant, a reader joins it unless a writer of this object waits.
@@ -157,7 +157,7 @@ public:
     }
 
     /// Releases the lock, like unlock().
-    [[PORTALOCK_ABI]] void unlock_shared() noexcept { leave(); }
+    [[PORTALOCK_ABI]] void unlock_shared() noexcept { leave(-1, {}, detail::leaving::unreported); }
 
     // Functions that only a distributed lock has.
 

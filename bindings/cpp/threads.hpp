@@ -24,8 +24,8 @@ struct want {
     pl_hold hold = 0;
 };
 
-/// The kinds of release that take no time limit.
-enum class leaving { plain, unused, nowait };
+/// The kinds of release that take no time limit. `unreported` is a plain one whose result nobody reads.
+enum class leaving { plain, unused, nowait, unreported };
 
 /// Names a thread. The id alone would not do, because a new thread can get that of one that has ended.
 using thread_mark = std::pair<std::thread::id, steady::time_point>;
@@ -213,7 +213,7 @@ public:
         const pl_hold hold = only.value_or(is_counted(hold_) ? hold_ : pl_lock_latest_hold(handle()));
         if (is_counted(hold) && has_other_readers()) {
             guard.unlock();
-            outcome held = how == leaving::nowait ? believed_held(hold) : still_held(hold);
+            outcome held = how == leaving::nowait ? believed_held(hold) : still_held(hold, how, confirm_ms);
             guard.lock();
             if (is_counted(hold) && has_other_readers()) {
                 remove_reader(locker);
@@ -366,10 +366,17 @@ private:
 
     /// Returns the result of a release, for a reader that leaves while other readers continue to hold the
     /// lock.
-    outcome still_held(pl_hold hold) noexcept
+    outcome still_held(pl_hold hold, leaving how, std::int64_t confirm_ms) noexcept
     {
-        outcome held = ask(pl_hold_check, handle(), hold);
-        return held.is(errc::timeout) ? outcome(PL_LOST) : std::move(held);
+        const steady::time_point begun = steady::now();
+        outcome checked = ask(pl_hold_check, handle(), hold);
+        if (!checked.is(errc::timeout) || how == leaving::unreported)
+            return checked;
+        // A check gives up during a stall that the hold survives. So wait as a single reader's release does.
+        const bool is_timed = confirm_ms >= 0;
+        const std::int64_t left_ms = is_timed ? confirm_ms - to_ms(steady::now() - begun) : pl_lock_certain_for(handle());
+        outcome verified = ask(pl_hold_verify, handle(), hold, std::max<std::int64_t>(left_ms, 0));
+        return verified.is(errc::timeout) && !is_timed ? outcome(PL_LOST) : std::move(verified);
     }
 
     /// The same without a wait. A verification without time tells a loss from a doubt.
@@ -642,6 +649,13 @@ template <class Callback, class Call, class Callable> Callback callback(Call cal
     if (is_empty(callable))
         return {nullptr, nullptr, nullptr};
     return {new kept(std::forward<Callable>(callable)), call, destroy<kept>};
+}
+
+/// Makes a callable the log handler, through this function of the C interface.
+template <class Setter, class Callable> outcome set_handler(Setter setter, log_level level, Callable &&callable)
+{
+    auto handler = callback<pl_log_handler>(call_log<std::decay_t<Callable>>, std::forward<Callable>(callable));
+    return ask(setter, static_cast<pl_log_level>(level), handler);
 }
 
 } // namespace PORTALOCK_RELEASE

@@ -128,6 +128,13 @@ impl Lock {
         self.close_by(|| self.end_unused(None));
     }
 
+    /// Closes the lock, and waits briefly until its callbacks are dropped. Unlike a Rust closure,
+    /// a callback in C may refer to code or data that the program removes next.
+    pub(crate) fn close_and_await_drops(&self) {
+        self.close();
+        self.handle().await_drops();
+    }
+
     fn close_by(&self, release: impl FnOnce() -> Result<()>) {
         if self.handle().generation.is_ours() {
             // Remove the callbacks first, so that none reports the cancelled acquire.

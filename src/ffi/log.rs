@@ -1,20 +1,20 @@
 //! The log of the library, for programs that are not written in Rust.
 
 use std::ffi::{c_char, c_int, c_void};
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
-use log::{LevelFilter, Log, Metadata, Record};
+use log::{Level, LevelFilter, Log, Metadata, Record};
 
-use super::boundary::{Context, check_place, guard, put};
+use super::boundary::{Context, check_place, guard, put, span};
 use super::error::{c_string, pl_error};
 use super::event::{fetch, pl_event};
+use super::log_queue::{LogThread, enqueue};
 use super::sanitizer;
 use super::shield::invalid;
 use super::status::pl_status;
-use crate::api::log_line::{log_entry, log_line};
-use crate::api::{Event, EventKind};
+use crate::api::EventKind;
+use crate::api::log_line::log_line;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
@@ -43,10 +43,9 @@ pub const PL_LOG_DEBUG: pl_log_level = 4;
 /// `released`, `lost` or `failed`). A value with spaces, quotes, `=` or non-ASCII characters is in double
 /// quotes, and escaped as in Rust. Later versions may add fields and lines.
 ///
-/// `call` may run on any thread, and on several threads at the same time. It must not call the library. It
-/// must be quick, because the keep-alive thread may run it. It must not throw an exception, and must not
-/// leave by `longjmp`. `drop` is called exactly once, when the library will not call `call` again, and never
-/// on the keep-alive thread.
+/// `call` must not call the library, must not throw an exception, and must not leave by `longjmp`.
+/// The function that sets the handler says on which threads it runs. `drop` is called exactly once,
+/// when the library will not call `call` again, and never on the keep-alive thread.
 #[repr(C)]
 pub struct pl_log_handler {
     /// The first argument of both functions. They may run on any thread.
@@ -60,15 +59,29 @@ pub struct pl_log_handler {
 
 type LogFunction = extern "C" fn(*mut c_void, pl_log_level, *const c_char);
 
+/// How a handler gets its lines.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Delivery {
+    /// On the thread that logs.
+    Direct,
+    /// On the `LogThread`.
+    Queued,
+}
+
 struct Handler {
     context: Context,
     call: LogFunction,
+    delivery: Delivery,
 }
 
 impl Handler {
-    fn handle(self: Arc<Self>, record: &Record) {
-        let message = c_string(&log_line(record));
-        self.context.enter(|context| (self.call)(context, record.level() as i32, message.as_ptr()));
+    fn write(&self, level: Level, line: &str) {
+        let line = c_string(line);
+        self.context.enter(|context| (self.call)(context, level as i32, line.as_ptr()));
+    }
+
+    fn write_directly(self: Arc<Self>, record: &Record) {
+        self.write(record.level(), &log_line(record));
         // If the handler was replaced during the call, run its `drop` on the callback thread. The current thread may be
         // the keep-alive thread, where a slow `drop` could cause the loss of locks.
         if let Some(replaced) = Arc::into_inner(self) {
@@ -95,6 +108,8 @@ impl<T> Sink<T> {
 struct Sinks {
     handler: Option<Sink<Handler>>,
     queue: Option<Sink<Events>>,
+    /// Exists once the program has set a queued handler.
+    thread: Option<Arc<LogThread>>,
 }
 
 impl Sinks {
@@ -115,10 +130,6 @@ struct Bridge {
 
 static BRIDGE: Bridge = Bridge { sinks: PerProcess::new() };
 
-/// The queue drops the events of a lock object whose "closed" flag is set. Log lines belong to no lock object, so they
-/// pass this flag instead.
-static NEVER_CLOSED: AtomicBool = AtomicBool::new(false);
-
 impl Bridge {
     fn sinks(&self) -> Result<MutexGuard<'static, Sinks>> {
         let (sinks, _) = self.sinks.get_or_make(|_| true, || Ok(Mutex::default()))?;
@@ -133,23 +144,95 @@ impl Log for Bridge {
 
     fn log(&self, record: &Record) {
         let Ok(sinks) = self.sinks() else { return };
-        let handler = sinks.handler.as_ref().and_then(|sink| sink.taker_of(record));
+        let mut handler = sinks.handler.as_ref().and_then(|sink| sink.taker_of(record));
         let queue = sinks.queue.as_ref().and_then(|sink| sink.taker_of(record));
+        let thread = sinks.thread.clone();
+        let direct = handler.take_if(|handler| handler.delivery == Delivery::Direct);
+        // Let go of a queued handler under the mutex, so that its `drop` never runs on this thread.
+        let is_queued = handler.take().is_some();
         drop(sinks);
         if let Some(queue) = queue {
-            let kind = EventKind::Log(Box::new(log_entry(record)));
-            queue.push(Event { kind, name: String::new(), tag: 0 }, &NEVER_CLOSED);
+            enqueue(&queue, record);
         }
-        if let Some(handler) = handler {
-            handler.handle(record);
+        if is_queued && let Some(thread) = thread {
+            thread.push(record);
+        }
+        if let Some(handler) = direct {
+            handler.write_directly(record);
         }
     }
 
     fn flush(&self) {}
 }
 
-/// Sets the log handler of this process, and replaces the one before. Without a call of this function or
-/// of `pl_log_event_fd` the library logs nothing. A forked child has to call it again. Thread-safe.
+/// Passes an event of the `LogThread` to the present handler, if that is a queued one.
+fn deliver(event: &EventKind) {
+    let Ok(sinks) = BRIDGE.sinks() else { return };
+    let queued = sinks.handler.as_ref().filter(|sink| sink.taker.delivery == Delivery::Queued);
+    let Some(sink) = queued else { return };
+    let Some(least_urgent) = sink.level.to_level() else { return };
+    let handler = sink.taker.clone();
+    drop(sinks);
+    match event {
+        EventKind::Log(entry) if entry.level <= least_urgent => {
+            handler.write(entry.level, &entry.line);
+        }
+        EventKind::Overflow(count) => {
+            let line = format!("the log handler is too slow, so lines are missing dropped={count}");
+            handler.write(least_urgent.min(Level::Warn), &line);
+        }
+        _ => {}
+    }
+}
+
+/// Sets the log handler of this process, and replaces the one before, of either kind. The library
+/// logs nothing without a handler or `pl_log_event_fd`. A forked child has to set its handler again.
+///
+/// `call` gets one line at a time from a queue, on a thread that does nothing else. It may block
+/// for ever: locks stay held, and losses are reported. The queue is full at 4096 lines. Then it
+/// drops lines, and a later line has their number in the field `dropped`.
+///
+/// Call `pl_log_flush` before you exit or remove the handler, or its last lines may be lost. If a
+/// queued handler replaces it, that one gets the rest, once a running `call` has returned.
+///
+/// @param level    the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
+/// @param handler  the handler; its `drop` is called also if this function fails
+/// @param error    receives the error; may be `NULL`
+/// @retval PL_TOO_MANY_FILES  this process, or the system, can open no more files
+/// @retval PL_INTERNAL        the thread cannot start
+/// @return any other status is as in `pl_set_log_handler`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_set_log_handler_queued(
+    level: pl_log_level,
+    handler: pl_log_handler,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || set_handler(level, handler, Delivery::Queued))
+}
+
+/// Waits until the handler of `pl_set_log_handler_queued` has taken all lines that were logged
+/// before this call. If that handler was replaced, the call also waits for its `drop`.
+///
+/// @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year)
+/// @param error       receives the error; may be `NULL`
+/// @retval PL_OK       no such line is left, or this process has never set a queued handler
+/// @retval PL_TIMEOUT  the handler has not taken the lines in time
+/// @retval PL_INVALID  the timeout is not valid
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_log_flush(timeout_ms: i64, error: *mut *mut pl_error) -> pl_status {
+    let _order = sanitizer::exchange();
+    guard(error, || {
+        let timeout = span("the timeout", timeout_ms)?;
+        let thread = BRIDGE.sinks()?.thread.clone();
+        thread.map_or(Ok(()), |thread| thread.flush(timeout))
+    })
+}
+
+/// Like `pl_set_log_handler_queued`, but without a queue or a thread. `call` runs on whichever
+/// thread logs, and on several at the same time.
+///
+/// **A handler that blocks can give a lock two holders.** It stops the keep-alive thread, so locks
+/// are lost, and no callback or event says so. Even `fprintf` and `syslog` block if the log stalls.
 ///
 /// @param level    the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
 /// @param handler  the handler; its `drop` is called also if this function fails
@@ -163,19 +246,24 @@ pub extern "C" fn pl_set_log_handler(
     handler: pl_log_handler,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    guard(error, || set_handler(level, handler, Delivery::Direct))
+}
+
+fn set_handler(level: pl_log_level, handler: pl_log_handler, delivery: Delivery) -> Result<()> {
     let _order = sanitizer::exchange();
-    guard(error, || {
-        let context = Context::new(handler.context, handler.drop);
-        let level = level_of(level)?;
-        install()?;
-        let taker = handler.call.map(|call| Arc::new(Handler { context, call }));
-        let mut sinks = BRIDGE.sinks()?;
-        let old = std::mem::replace(&mut sinks.handler, taker.map(|taker| Sink { level, taker }));
-        sinks.announce_level();
-        drop(sinks);
-        drop(old);
-        Ok(())
-    })
+    let context = Context::new(handler.context, handler.drop);
+    let level = level_of(level)?;
+    install()?;
+    let taker = handler.call.map(|call| Arc::new(Handler { context, call, delivery }));
+    let mut sinks = BRIDGE.sinks()?;
+    if taker.is_some() && delivery == Delivery::Queued && sinks.thread.is_none() {
+        sinks.thread = Some(LogThread::start(deliver)?);
+    }
+    let old = std::mem::replace(&mut sinks.handler, taker.map(|taker| Sink { level, taker }));
+    sinks.announce_level();
+    drop(sinks);
+    drop(old);
+    Ok(())
 }
 
 /// Starts the event queue for the log of this process, and returns its file descriptor. This suits programs that

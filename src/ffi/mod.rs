@@ -18,6 +18,7 @@ mod holders;
 mod lock;
 mod log;
 mod log_event;
+mod log_queue;
 mod operator;
 mod options;
 mod recipes;

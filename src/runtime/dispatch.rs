@@ -2,14 +2,24 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
+use std::time::Duration;
 
 use super::awaiting::Awaiting;
 use super::late_threads::spawn_when_possible;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
+use crate::base::mutex::lock;
+use crate::base::oneshot::{self, Oneshot};
 
-type Job = Box<dyn FnOnce() + Send>;
+/// The limit of [`Dispatched::await_briefly`]. The header states this number.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+struct Job {
+    work: Box<dyn FnOnce() + Send>,
+    end: oneshot::Sender<()>,
+}
 
 static JOBS: PerProcess<Sender<Job>> = PerProcess::new();
 
@@ -19,8 +29,35 @@ static THREAD: PerProcess<ThreadId> = PerProcess::new();
 /// Records that the calling thread waits for a running callback. Returns `None` if that would deadlock, because the callback
 /// waits for the calling thread or runs on it.
 pub(crate) fn await_dispatch() -> Option<Awaiting> {
+    Awaiting::begin(dispatch_thread()?)
+}
+
+fn dispatch_thread() -> Option<ThreadId> {
     let none = || Err(Error::new(Status::Internal, "no callback has run"));
-    Awaiting::begin(*THREAD.get_or_make(|_| true, none).ok()?.0)
+    Some(*THREAD.get_or_make(|_| true, none).ok()?.0)
+}
+
+/// Tells when a job and all jobs before it have ended, and have dropped what they own.
+pub(crate) struct Dispatched(Arc<Oneshot<()>>);
+
+impl Dispatched {
+    /// Waits for the job, but only for `PATIENCE`: a callback may need a mutex that the caller
+    /// holds. After a timeout nobody waits until that job has ended, or else a stuck callback
+    /// would cost this time again for each lock.
+    pub(crate) fn await_briefly(self) {
+        static OVERDUE: PerProcess<Mutex<Option<Dispatched>>> = PerProcess::new();
+
+        let Ok((overdue, _)) = OVERDUE.get_or_make(|_| true, || Ok(Mutex::default())) else {
+            return;
+        };
+        let is_behind = lock(overdue).as_ref().is_some_and(|job| job.0.has_sender());
+        if is_behind || dispatch_thread() == Some(thread::current().id()) {
+            return;
+        }
+        if self.0.wait_for(PATIENCE).is_none() {
+            *lock(overdue) = Some(self);
+        }
+    }
 }
 
 /// Starts the dispatch thread ahead of its first job. By the time a lock is lost, the process may be unable to start threads.
@@ -29,10 +66,12 @@ pub(crate) fn prepare_dispatch() {
 }
 
 /// Runs a job on the dispatch thread. If that thread cannot start yet, the jobs wait for it in order.
-pub(crate) fn dispatch(job: Job) {
-    if !jobs().is_ok_and(|jobs| jobs.send(job).is_ok()) {
+pub(crate) fn dispatch(work: Box<dyn FnOnce() + Send>) -> Dispatched {
+    let (end, ended) = Oneshot::with_sender();
+    if !jobs().is_ok_and(|jobs| jobs.send(Job { work, end }).is_ok()) {
         log::error!("a callback is not called: its thread is gone");
     }
+    Dispatched(ended)
 }
 
 fn jobs() -> Result<&'static Sender<Job>> {
@@ -52,8 +91,9 @@ fn jobs() -> Result<&'static Sender<Job>> {
 fn run(jobs: Receiver<Job>) {
     let _ = THREAD.get_or_make(|_| true, || Ok(thread::current().id()));
     for job in jobs {
-        if catch_unwind(AssertUnwindSafe(job)).is_err() {
+        if catch_unwind(AssertUnwindSafe(job.work)).is_err() {
             log::error!("a callback panicked");
         }
+        job.end.send(());
     }
 }

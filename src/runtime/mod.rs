@@ -13,7 +13,7 @@ mod waker;
 mod wakeups;
 
 pub(crate) use awaiting::Awaiting;
-pub(crate) use dispatch::{await_dispatch, dispatch, prepare_dispatch};
+pub(crate) use dispatch::{Dispatched, await_dispatch, dispatch, prepare_dispatch};
 pub(crate) use late_threads::spawn_when_possible;
 pub(crate) use thread::{KeepAlive, Task, Timer, spawn};
 pub use uptime::AtomicUptime;

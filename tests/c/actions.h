@@ -245,6 +245,20 @@ static void fetch(uint64_t *dice)
     pl_event_free(event);
 }
 
+static void take_line(void *context, pl_log_level level, const char *line)
+{
+    CHECK(level <= *(pl_log_level *)context && *line != '\0');
+}
+
+static void queue_log(uint64_t *dice)
+{
+    pl_log_level *level = malloc(sizeof *level);
+    CHECK(level != NULL);
+    *level = (pl_log_level)below(dice, PL_LOG_DEBUG + 1);
+    ANSWERS(PL_OK, pl_set_log_handler_queued(*level, (pl_log_handler){level, take_line, free}, &error));
+    ANSWERS(PL_OK, pl_log_flush(60000, &error));
+}
+
 static void fetch_log(uint64_t *dice)
 {
     int fd = -1;
@@ -547,6 +561,7 @@ static const struct action {
     {1, "open an event queue", open_queue},
     {6, "fetch an event", fetch},
     {2, "fetch a line of the log", fetch_log},
+    {1, "replace the queued log handler", queue_log},
     {5, "verify", verify},
     {5, "check", check},
     {5, "use a hold", use_hold},

@@ -195,6 +195,7 @@ int main(int argc, char **argv)
     /* From here on the library allocates nothing more that it keeps for ever. */
     check_locks_are_free();
     fetch_log(&dice);
+    queue_log(&dice);
     int files = open_files();
     pthread_t threads[THREADS];
     uint64_t seeds[THREADS];

@@ -134,6 +134,22 @@ static void a_replaced_log_handler_is_destroyed()
     AWAIT(alive == 0);
 }
 
+static void a_queued_log_handler_runs_on_another_thread(const pl::client &client)
+{
+    static std::atomic<int> lines{0};
+    pl::set_log_handler_queued(pl::log_level::info, [caller = std::this_thread::get_id()](pl::log_level, std::string_view) {
+        CHECK(std::this_thread::get_id() != caller);
+        lines++;
+    });
+    pl::lock logged(client, "logged");
+    logged.lock();
+    logged.unlock();
+    CHECK(pl::log_flush(60s) && lines >= 2);
+    std::error_code ec;
+    pl::set_log_handler_queued(static_cast<pl::log_level>(7), [](pl::log_level, std::string_view) {}, ec);
+    CHECK(ec == pl::errc::invalid);
+}
+
 int main(int argc, char **argv)
 {
     CHECK(argc == 2);
@@ -143,5 +159,6 @@ int main(int argc, char **argv)
     started_acquires_call_back(client);
     events_can_be_fetched(argv[1]);
     a_replaced_log_handler_is_destroyed();
+    a_queued_log_handler_runs_on_another_thread(client);
     return 0;
 }

@@ -102,6 +102,11 @@ fn a_reader_joins_unless_a_writer_waits_and_a_hand_over_wakes_few() {
 }
 
 #[test]
+fn a_stall_gives_one_of_two_readers_the_result_of_a_single_reader() {
+    run_program(GCC, "c++17", &[], "tests/cpp/stalled_readers.cpp");
+}
+
+#[test]
 fn a_child_cannot_use_inherited_objects() {
     run_program(GCC, "c++20", &[], "tests/cpp/fork.cpp");
 }

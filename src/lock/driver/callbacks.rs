@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, TryLockError};
 use crate::base::error::Result;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
-use crate::runtime::{await_dispatch, dispatch, prepare_dispatch};
+use crate::runtime::{Dispatched, await_dispatch, dispatch, prepare_dispatch};
 
 /// A function that is called on the dispatch thread.
 pub type Closure<A> = Box<dyn FnMut(&A) + Send>;
@@ -92,12 +92,10 @@ impl<A: Send + 'static> CallbackSlot<A> {
         }
     }
 
-    /// Calls the callback on the dispatch thread.
-    pub(crate) fn fire(&self, argument: A) {
-        let last = lock(&self.current).last().cloned();
-        if let Some(callback) = last {
-            dispatch(Box::new(move || callback.run(&argument)));
-        }
+    /// Calls the callback on the dispatch thread, if there is one.
+    pub(crate) fn fire(&self, argument: A) -> Option<Dispatched> {
+        let callback = lock(&self.current).last().cloned()?;
+        Some(dispatch(Box::new(move || callback.run(&argument))))
     }
 }
 

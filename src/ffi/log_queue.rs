@@ -1,0 +1,80 @@
+//! Queues of log lines, and the thread that feeds a handler from one.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+use log::Record;
+
+use crate::api::log_line::log_entry;
+use crate::api::{Event, EventKind};
+use crate::base::error::{Error, Result, Status};
+use crate::base::mutex::lock;
+use crate::lock::driver::Events;
+use crate::runtime::spawn;
+
+/// Adds a line to a queue. A full queue only counts it.
+pub(super) fn enqueue(queue: &Events, record: &Record) {
+    // The queue drops the events of a closed lock object. Log lines belong to none.
+    static NEVER_CLOSED: AtomicBool = AtomicBool::new(false);
+
+    let kind = EventKind::Log(Box::new(log_entry(record)));
+    queue.push(Event { kind, name: String::new(), tag: 0 }, &NEVER_CLOSED);
+}
+
+/// A queue with a thread that does nothing but empty it. Both last until the process ends.
+pub(super) struct LogThread {
+    queue: Events,
+    counts: Mutex<Counts>,
+    progressed: Condvar,
+}
+
+#[derive(Default)]
+struct Counts {
+    logged: u64,
+    /// How many of the logged lines were delivered, or reported as dropped.
+    finished: u64,
+}
+
+impl LogThread {
+    /// Starts the thread. `deliver` gets each line and each overflow, and may block for ever.
+    pub(super) fn start(deliver: fn(&EventKind)) -> Result<Arc<Self>> {
+        let queue = Events::new()?;
+        let thread = Arc::new(Self { queue, counts: Mutex::default(), progressed: Condvar::new() });
+        let own = thread.clone();
+        spawn("portalock-log", move || own.run(deliver)).map_err(|error| {
+            Error::new(Status::Internal, format!("no thread for the log: {error}"))
+        })?;
+        Ok(thread)
+    }
+
+    fn run(&self, deliver: fn(&EventKind)) {
+        while let Ok(Some(event)) = self.queue.next(None) {
+            deliver(&event.kind);
+            lock(&self.counts).finished += match event.kind {
+                EventKind::Overflow(dropped) => dropped,
+                _ => 1,
+            };
+            self.progressed.notify_all();
+        }
+    }
+
+    pub(super) fn push(&self, record: &Record) {
+        // Count first, so that the number which `flush` reads covers every line in the queue.
+        lock(&self.counts).logged += 1;
+        enqueue(&self.queue, record);
+    }
+
+    /// Waits for the lines that were logged before this call.
+    pub(super) fn flush(&self, timeout: Duration) -> Result<()> {
+        let counts = lock(&self.counts);
+        let logged = counts.logged;
+        let is_behind = |counts: &mut Counts| counts.finished < logged;
+        let woken = self.progressed.wait_timeout_while(counts, timeout, is_behind);
+        if woken.unwrap_or_else(PoisonError::into_inner).1.timed_out() {
+            let text = "the log handler has not taken all lines in time";
+            return Err(Error::new(Status::Timeout, text));
+        }
+        Ok(())
+    }
+}
