@@ -40,7 +40,7 @@ watched() {
     # shellcheck disable=SC2034 # for `failed`: no command runs a single test under a sanitizer
     local REPEAT="$COMMAND_LINE #"
     tests "$1: unit tests" "${RUN[@]}" --lib
-    tests "$1: the C programs" "${RUN[@]}" --test programs -- c_api:: "${SKIP[@]}"
+    tests "$1: the C programs" "${RUN[@]}" --test programs -- c_api:: hosts:: "${SKIP[@]}"
     tests "$1: tests/redis" "${RUN[@]}" --test redis -- "${SKIP[@]}"
     # Many processes are killed at the end of a test, so their exit status says nothing.
     # shellcheck disable=SC2016 # for the other shell
@@ -70,7 +70,7 @@ sanitize_tsan() {
 sanitize_valgrind() {
     prepare "valgrind" need_valgrind || return
     tests "valgrind: the C programs" "${WATCHED[@]}" PORTALOCK_VALGRIND=1 \
-        cargo test --locked --no-fail-fast --test programs -- c_api:: --test-threads 1 "${SKIP[@]}"
+        cargo test --locked --no-fail-fast --test programs -- c_api:: hosts:: --test-threads 1 "${SKIP[@]}"
 }
 
 # Miri is an interpreter without most system calls. So it runs only the protocol and other code without I/O.

@@ -35,6 +35,11 @@
         pl_error_free(error);                                                                      \
     } while (0)
 
+/* Waits until a condition is true. */
+#define EVENTUALLY(what)                                                                           \
+    for (const long long check_end = check_ms() + 60000; !(what); check_sleep(1))                  \
+    CHECK(check_ms() < check_end || (what))
+
 /* The initial value of the error argument. The library must overwrite it without reading it. */
 static int check_poison;
 

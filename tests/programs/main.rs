@@ -13,6 +13,7 @@ mod daemons;
 mod examples;
 mod go;
 mod go_service;
+mod hosts;
 mod judge;
 mod ruby;
 mod system_calls;

@@ -149,6 +149,15 @@ impl Program {
         Self { dir }
     }
 
+    /// Compiles a plug-in for this program, which supplies the library and a sanitizer's runtime.
+    pub fn compile_plugin(&self, recipe: &Recipe, source: &str) -> PathBuf {
+        let flags = &[recipe.flags, &["-fPIC"]].concat();
+        let object = Recipe { flags, ..*recipe }.object(source);
+        let plugin = self.dir.path().join("plugin.so");
+        build(Command::new(recipe.compiler).arg("-shared").arg(object).arg("-o").arg(&plugin));
+        plugin
+    }
+
     pub fn path(&self) -> PathBuf {
         self.dir.path().join("program")
     }
