@@ -38,8 +38,8 @@ fn handle(event: &Event, shards: &mut [Shard]) -> portalock::Result<()> {
         EventKind::Acquired(Err(error)) if error.is_retryable() => shards[event.tag].want()?,
         EventKind::Acquired(Err(error)) => return Err(error.clone()),
         EventKind::Lost(loss) => {
-            println!("{} is lost: {}", event.name, loss.message);
             shards[event.tag].want()?;
+            println!("{} is lost: {}", event.name, loss.message);
         }
         _ => {}
     }

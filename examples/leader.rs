@@ -14,12 +14,10 @@ use std::time::Duration;
 use portalock::{Client, ClientOptions, LockOptions, Result, Term, Wait};
 
 /// Runs on a thread of the election. Start and stop the work of the leader here.
+/// Do not print during a term: a blocked print would hold back the loss.
 fn on_term(term: &Term) {
-    match term {
-        Term::Began { .. } => println!("leader {} leads", id()),
-        Term::Lost(loss) => println!("leader {} lost it: {}", id(), loss.message),
-        Term::Resigned => println!("leader {} steps down", id()),
-        _ => {}
+    if let Term::Resigned = term {
+        println!("leader {} steps down", id());
     }
 }
 
@@ -33,7 +31,14 @@ fn campaign(client: &Client, name: &str, span: Duration) -> Result<()> {
     let mut limit = Duration::MAX;
     while let Ok(term) = terms.recv_timeout(limit) {
         limit = match term {
-            Term::Began { .. } => span,
+            Term::Began { .. } => {
+                println!("leader {} leads", id());
+                span
+            }
+            Term::Lost(loss) => {
+                println!("leader {} lost it: {}", id(), loss.message);
+                Duration::MAX
+            }
             Term::Failed(error) => return Err(error),
             _ => Duration::MAX,
         };

@@ -31,6 +31,7 @@
 
 // Acquires a lock as an operation of asio. No thread waits for it. It can be cancelled, but may get the lock first.
 // It fails with an exception, because asio need not take a std::error_code for an error, and Boost.Asio never does.
+// Cancel it before the loop stops, and let the loop run until it has ended: its callback keeps the loop's executor.
 template <class Token> auto async_acquire(portalock::lock &lock, portalock::timeout limit, Token &&token)
 {
     const auto start = [&lock, limit](auto handler) {

@@ -70,7 +70,6 @@ static void start_worker(void)
         fprintf(stderr, "leader %d: cannot start the worker: %s\n", (int)getpid(), strerror(failure));
         _exit(1); /* So another process can lead. */
     }
-    fprintf(stderr, "leader %d has the worker %d\n", (int)getpid(), (int)worker);
 }
 
 /* Returns when the worker has ended. It gets half of the grace to end by itself. */
@@ -85,7 +84,14 @@ static void stop_worker(void)
     worker = 0;
 }
 
-/* Runs on a thread of the election. A pipe tells the main thread. */
+/* What the election's thread tells the main thread through a pipe. */
+struct news {
+    pl_term_type kind;
+    pid_t worker;
+    char message[500];
+};
+
+/* Runs on a thread of the election. It must not print during a term: a blocked print would hold back the loss. */
 static void on_term(void *pipe_end, const pl_term *term)
 {
     if (term->kind == PL_TERM_BEGAN)
@@ -93,26 +99,31 @@ static void on_term(void *pipe_end, const pl_term *term)
     else if (worker != 0)
         stop_worker();
 
-    if (term->kind == PL_TERM_BEGAN)
-        say("leads");
-    else if (term->kind == PL_TERM_LOST)
-        say("lost it: %s", term->message);
-    else if (term->kind == PL_TERM_RESIGNED)
+    if (term->kind == PL_TERM_RESIGNED)
         say("steps down");
-    else
-        fprintf(stderr, "leader %d: %s\n", (int)getpid(), term->message);
-    if (write(*(int *)pipe_end, &term->kind, sizeof term->kind) < 0)
-        perror("leader");
+    struct news news = {term->kind, worker, ""};
+    snprintf(news.message, sizeof news.message, "%s", term->message);
+    if (write(*(int *)pipe_end, &news, sizeof news) < 0)
+        _exit(1); /* The main thread has hung for many terms. */
 }
 
 /* Returns 0 when a term has lasted for this time, and 1 if the campaign has failed. */
 static int serve(int pipe_end, int milliseconds)
 {
-    struct pollfd news = {pipe_end, POLLIN, 0};
-    pl_term_type latest = 0;
-    while (poll(&news, 1, latest == PL_TERM_BEGAN ? milliseconds : -1) != 0) {
-        if (read(pipe_end, &latest, sizeof latest) < 0 || latest == PL_TERM_FAILED)
+    struct pollfd ready = {pipe_end, POLLIN, 0};
+    struct news latest = {0, 0, ""};
+    while (poll(&ready, 1, latest.kind == PL_TERM_BEGAN ? milliseconds : -1) != 0) {
+        if (read(pipe_end, &latest, sizeof latest) < 0)
             return 1;
+        if (latest.kind == PL_TERM_BEGAN) {
+            fprintf(stderr, "leader %d has the worker %d\n", (int)getpid(), (int)latest.worker);
+            say("leads");
+        } else if (latest.kind == PL_TERM_LOST) {
+            say("lost it: %s", latest.message);
+        } else {
+            fprintf(stderr, "leader %d: %s\n", (int)getpid(), latest.message);
+            return 1;
+        }
     }
     return 0;
 }
@@ -122,7 +133,7 @@ static int campaign(const pl_client *client, const char *name, int milliseconds)
     pl_election *election = NULL;
     pl_error *error;
     int ends[2], failed;
-    if (pipe(ends) != 0) {
+    if (pipe(ends) != 0 || fcntl(ends[1], F_SETFL, O_NONBLOCK) != 0) {
         perror("leader");
         return 1;
     }

@@ -72,10 +72,12 @@ static int handle(const pl_event *event)
             return 0;
         }
         return own(shard, 1);
-    case PL_EVENT_LOST:
+    case PL_EVENT_LOST: {
+        const int change = own(shard, 0);
         printf("shard %d is lost: %s\n", shard->number, pl_event_message(event));
         want(lock);
-        return own(shard, 0);
+        return change;
+    }
     case PL_EVENT_TROUBLE:
         printf("shard %d: %s; still trying\n", shard->number, pl_event_message(event));
         return 0;

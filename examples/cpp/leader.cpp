@@ -10,6 +10,7 @@
 #include <iostream>
 #include <mutex>
 #include <portalock.hpp>
+#include <queue>
 #include <stdexcept>
 #include <string>
 #include <unistd.h>
@@ -23,48 +24,40 @@ static void say(const std::string &what)
 class office {
 public:
     // Start and stop the work of the leader here. A worker inherits a signal mask that blocks SIGTERM: see
-    // examples/c/leader.c.
+    // examples/c/leader.c. Do not print during a term: a blocked print would hold back the loss.
     void tell(const portalock::term &term)
     {
-        const std::lock_guard guard(mutex_);
-        switch (term.type) {
-        case portalock::term_type::began:
-            say("leads");
-            break;
-        case portalock::term_type::lost:
-            say("lost it: " + std::string(term.message));
-            break;
-        case portalock::term_type::resigned:
+        if (term.type == portalock::term_type::resigned)
             say("steps down");
-            break;
-        case portalock::term_type::failed:
-            failure_ = term.message;
-            break;
-        }
-        leads_ = term.type == portalock::term_type::began;
-        news_++;
+        const std::lock_guard guard(mutex_);
+        news_.emplace(term.type, term.message);
         changed_.notify_all();
     }
 
     // Returns when a term has lasted for this time.
     void serve(std::chrono::milliseconds span)
     {
-        std::unique_lock guard(mutex_);
-        for (;;) {
-            changed_.wait(guard, [&] { return leads_ || !failure_.empty(); });
-            if (!failure_.empty())
-                throw std::runtime_error(failure_);
-            if (!changed_.wait_for(guard, span, [&, seen = news_] { return news_ != seen; }))
+        const auto has_news = [this] { return !news_.empty(); };
+        for (bool leads = false;;) {
+            std::unique_lock guard(mutex_);
+            if (leads && !changed_.wait_for(guard, span, has_news))
                 return;
+            changed_.wait(guard, has_news);
+            const auto [type, message] = std::move(news_.front());
+            news_.pop();
+            guard.unlock();
+
+            if (type == portalock::term_type::failed)
+                throw std::runtime_error(message);
+            leads = type == portalock::term_type::began;
+            say(leads ? "leads" : "lost it: " + message);
         }
     }
 
 private:
     std::mutex mutex_;
     std::condition_variable changed_;
-    bool leads_ = false;
-    unsigned news_ = 0;
-    std::string failure_;
+    std::queue<std::pair<portalock::term_type, std::string>> news_;
 };
 
 static void campaign(const portalock::client &client, const std::string &name, std::chrono::milliseconds span)

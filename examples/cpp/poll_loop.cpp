@@ -38,8 +38,8 @@ static void handle(const portalock::event &event)
             throw std::system_error(event.code(), std::string(event.message()));
         break;
     case portalock::event_type::lost:
-        std::cout << event.name() << " is lost: " << event.message() << std::endl;
         want(*one);
+        std::cout << event.name() << " is lost: " << event.message() << std::endl;
         break;
     default:
         break;
