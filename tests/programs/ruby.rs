@@ -2,15 +2,27 @@
 //! redis-servers of their own.
 
 use std::process::Stdio;
+use std::time::Duration;
 
 use crate::examples::assert_a_cut_off_leader_stops_first;
 use crate::support::die_with_parent;
-use crate::support::program::ruby;
+use crate::support::process::succeed;
+use crate::support::program::{Program, ruby};
 use crate::support::ruby::passes;
 
 #[test]
 fn locks_work_as_documented() {
     passes("test_lock.rb");
+}
+
+#[test]
+fn locks_work_where_memory_cannot_be_made_executable() {
+    let sandbox = Program::compile("tests/c/deny_write_execute.c", &[]);
+    let plain = ruby("bindings/ruby/test/test_lock.rb");
+    let mut command = sandbox.command();
+    command.arg(plain.get_program()).args(plain.get_args());
+    command.envs(plain.get_envs().map(|(name, value)| (name, value.unwrap())));
+    succeed("test_lock.rb", &mut command, Duration::from_secs(600));
 }
 
 #[test]

@@ -57,7 +57,18 @@ module Portalock
 
       raise e, "portalock: libportalock #{pl_version} (#{ffi_libraries.first.name}) is too old for this gem, " \
                "because it lacks #{name}: install the library of portalock #{VERSION}", cause: nil
+    rescue RuntimeError
+      attach_without_code(name, ...)
     end
+
+    # FFI writes machine code for each method that it attaches, which systemd's MemoryDenyWriteExecute forbids. A call
+    # of an FFI::Function is slower, but needs no such code.
+    def self.attach_without_code(name, arguments, result, **options)
+      address = ffi_libraries.first.find_function(name.to_s)
+      function = FFI::Function.new(find_type(result), arguments.map { |type| find_type(type) }, address, options)
+      define_singleton_method(name) { |*values| function.call(*values) }
+    end
+    private_class_method :attach_without_code
 
     # Attaches a function that can fail. Functions that block release the GVL.
     def self.fallible(name, arguments, **options)
