@@ -51,6 +51,15 @@ class JobRecordsTest < JobsCase
     end
   end
 
+  def test_a_reload_subscribes_to_nothing_and_takes_no_other_query_for_a_fresh_record
+    balance = application.run("ActiveRecord::VERSION::MAJOR").to_i < 7 ? 0 : 7
+    assert_equal "true", in_child("seen_with_cache_in_database == [#{balance}, nil] or exit!(1)")
+  end
+
+  def test_a_grant_leaves_the_local_cache_of_a_custom_store_alone
+    assert_equal "true", in_child("left_in_own_local_cache == 'kept' or exit!(1)")
+  end
+
   def test_a_grant_clears_the_local_copy_of_the_cache_unless_that_is_the_only_copy
     { "redis_cache_store, url: ENV['REDIS_URL']" => "new", "null_store" => "old" }.each do |store, seen|
       assert_equal "true", in_child("cached_under_lock(:#{store}) == '#{seen}' or exit!(1)"), store

@@ -8,9 +8,22 @@ class JobShardsTest < JobsCase
 
   def seen(arguments) = application.run("seen(#{arguments})")
 
+  # This decides between two jobs whose callbacks switch the shard. One wants the row that was looked up, and would get
+  # another customer's. The other wants the row on the new shard, and has to load it by itself, as in the next test.
   def test_a_record_is_reloaded_from_the_shard_of_its_look_up
     assert_equal "5001", seen("Account, look_up: :two")
     assert_equal "101", seen("Account, look_up: :default, around_grant: method(:on_replica_of_two)")
+  end
+
+  def test_a_job_without_the_reload_can_read_the_shard_that_its_callback_has_chosen
+    switch = "->(&work) { on(:two, &work) }"
+    assert_equal "5001", seen("Account, look_up: :default, around_grant: #{switch}, job: SelfLoadingJob")
+  end
+
+  def test_a_record_that_find_reads_from_a_replica_is_reloaded_from_its_primary
+    # Before Rails 7, +reload+ itself calls the model's +find+.
+    balance = application.run("ActiveRecord::VERSION::MAJOR").to_i < 7 ? "4000" : "5001"
+    assert_equal balance, seen("ReplicatedAccount, look_up: :default")
   end
 
   def test_the_reload_switches_only_the_models_that_the_look_up_has_switched

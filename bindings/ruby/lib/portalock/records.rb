@@ -42,7 +42,10 @@ module Portalock
       def clear_local_cache
         store = ::Rails.cache
         copy = store.send(:local_cache) if store.respond_to?(:local_cache, true)
-        copy.clear if copy && !store.is_a?(::ActiveSupport::Cache::NullStore)
+        # An application's own store may use that name for data that has to stay.
+        return if copy.nil? || !copy.is_a?(::ActiveSupport::Cache::Strategy::LocalCache::LocalStore)
+
+        copy.clear unless store.is_a?(::ActiveSupport::Cache::NullStore)
       rescue StandardError => e
         Log.once(:local_cache, "Rails.cache's local copy cannot be cleared after a grant: #{e.class}: #{e.message}")
       end

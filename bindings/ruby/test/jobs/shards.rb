@@ -9,7 +9,7 @@ require "active_record/railtie"
 require "yaml"
 
 FileUtils.mkdir_p("config")
-databases = %w[primary two common].to_h { |name| [name, { "adapter" => "sqlite3", "database" => "#{name}.sqlite3" }] }
+databases = %w[primary two common copy].to_h { [_1, { "adapter" => "sqlite3", "database" => "#{_1}.sqlite3" }] }
 File.write("config/database.yml", { Rails.env.to_str => databases }.to_yaml)
 require_relative "host"
 
@@ -20,7 +20,7 @@ settings&.legacy_connection_handling = false
 # The models that have shards.
 class Sharded < ActiveRecord::Base
   self.abstract_class = true
-  connects_to shards: { default: { writing: :primary }, two: { writing: :two, reading: :two } }
+  connects_to shards: { default: { writing: :primary }, two: { writing: :two, reading: :copy } }
 end
 
 # The models that have no shards.
@@ -59,6 +59,11 @@ class CachingAccount < Account
   def self.find(...) = (@find ||= on(:two) { super })
 end
 
+# A model whose +find+ reads the replica of shard two, which never catches up.
+class ReplicatedAccount < Account
+  def self.find(...) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { super }
+end
+
 # A model that queries the database without shards each time a record is loaded.
 class RatedAccount < Account
   after_find { Common.connection.select_value("SELECT 1") }
@@ -71,6 +76,7 @@ class ScopedAccount < Account
 end
 
 %i[default two].each { |shard| on(shard) { Account.connection.create_table(:accounts) { _1.integer(:balance) } } }
+on(:two) { Account.create!(id: 1, balance: 4000) && Account.connection.execute("VACUUM INTO 'copy.sqlite3'") }
 
 # Returns the balance of the account that the key's proc has memoized. That proc also plays the previous holder of the
 # lock: it adds 1 to both accounts between Active Job's look-up and the grant.
@@ -93,6 +99,11 @@ end
 # A job with a second limit, which turns the reload of the arguments off.
 class UnreloadedJob < ReadingJob
   portalock_limit group: "other", reload: false
+end
+
+# A job that loads its account by itself, from the shard that its callbacks have chosen.
+class SelfLoadingJob < UnreloadedJob
+  def perform(account) = Account.find(account.id).balance
 end
 
 # Runs the job, and returns the balance that it sees. At the look-up, the balance is 100 on the default shard and 5000

@@ -103,6 +103,23 @@ def seen_with_own_find(caches:)
   seen_by_job
 end
 
+# Gives the model a +find+ whose cache is in the database, so that even a hit makes a query. Subscribing raises.
+def seen_with_cache_in_database
+  found = {}
+  Account.define_singleton_method(:find) { |id| connection.select_value("SELECT 1") && (found[id] ||= super(id)) }
+  %i[subscribe unsubscribe].each do |name|
+    ActiveSupport::Notifications.notifier.define_singleton_method(name) { |*| raise "a reload has called #{name}" }
+  end
+  seen_by_job
+end
+
+# Returns what a lock leaves of an entry in the application's own store, which has a level called +local_cache+.
+def left_in_own_local_cache
+  level = { "page" => "kept" }
+  Rails.cache = Class.new(ActiveSupport::Cache::Store) { define_method(:local_cache) { level } }.new
+  Portalock.synchronize("report") { level["page"] }
+end
+
 # Writes "old" to the cache in a request, lets another thread write "new", and returns what the request then reads under
 # a lock.
 def cached_under_lock(...)

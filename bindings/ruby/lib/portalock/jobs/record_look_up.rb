@@ -1,5 +1,6 @@
 # frozen_string_literal: true
 
+require_relative "query_log"
 require_relative "shard"
 
 module Portalock
@@ -55,24 +56,24 @@ module Portalock
     # cancelled order), it gives no fresh values. A plain reload is the fallback, but only if it is sure to read the
     # same shard as +find+ would.
     def find_again(id)
-      copy, pools = locate(id)
-      return reload_with { copy } if copy.is_a?(::ActiveRecord::Base) && pools.any?
-      return reload_unscoped if pools.uniq == [@record.class.connection_pool] || @shard.only?
+      log = QueryLog.new(@record.class)
+      copy = log.record { locate(id) }
+      is_found = copy.is_a?(::ActiveRecord::Base)
+      return reload_from(log.source, copy) if is_found && log.source
+      return reload_unscoped if (!is_found && log.pools == [@record.class.connection_pool]) || @shard.only?
 
       Log.once([@record.class.name, :find], format(UNKNOWN_SHARD, @record.class))
       nil
     end
 
-    # Returns what +find+ has found, and the connection pools that it has queried.
     def locate(id)
-      thread = Thread.current
-      pools = []
-      listener = proc { |*, query| pools << query[:connection]&.pool if Thread.current == thread }
-      copy = ::ActiveSupport::Notifications.subscribed(listener, "sql.active_record") { ::GlobalID::Locator.locate(id) }
-      [copy, pools]
+      ::GlobalID::Locator.locate(id)
     rescue ::ActiveRecord::RecordNotFound
-      [nil, pools]
+      nil
     end
+
+    # A replica may lack what the lock's previous holder has written, so its copy only tells which shard to read.
+    def reload_from(source, copy) = source.lagging? ? source.visit { reload_unscoped } : reload_with { copy }
 
     def reload_unscoped = reload_with { |query| @record.class.unscoped(&query) }
 

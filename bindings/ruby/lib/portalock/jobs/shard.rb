@@ -14,6 +14,9 @@ module Portalock
     # @return [Boolean] whether the remembered shard is the model's only one. This method needs Rails 7 or later
     def only? = Records.pools.map { |pool| pool.pool_config.shard }.all? { |name| name == @name || !pool?(@role, name) }
 
+    # @return [Boolean] whether the model was on a replica, and {#visit} would not be. It needs Rails 7 or later
+    def lagging? = @role == ::ActiveRecord.reading_role && role != @role
+
     # Yields with the model on this shard, even if the job has since switched to another one and forbidden switches.
     def visit(&work)
       return yield if current_of(@model) == @name
