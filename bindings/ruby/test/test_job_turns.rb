@@ -75,13 +75,44 @@ class JobTurnsTest < JobsCase
     await("ends", 1)
   end
 
-  def test_a_continuation_keeps_its_period_from_a_duplicate
-    %w[a b].each { |queue| worker(queue, OUTCOMES: true) }
-    push("ContinuingNightlyRailsJob", 1)
-    await_starts(1)
+  def test_an_interrupted_job_without_a_label_resumes
+    worker("a")
+    enqueue("Undisclosed", "a", 1)
+    await("begins", 1)
     shut_down("a")
     open_all
-    application.run("enqueue(*#{["ContinuingNightlyRailsJob", own("b"), name, "RailsJob-2"]})")
+    worker("a")
+    await("ends", 1)
+  end
+
+  def test_a_duplicate_that_finds_no_holder_after_its_refusal_is_discarded_in_the_next_period
+    worker("a", OUTCOMES: true)
+    place = "NightlyPlainJob(#{name})"
+    %w[question answer].each { |step| touch(step) }
+    client.lock(place, label: "job 1") do
+      push("NightlyPlainJob", 2)
+      eventually("the refusal") { lines("pauses", "question").any? }
+    end
+    await_members(0, of: place)
+    File.delete(path("PlainJob-question"))
+    eventually("the answer") { lines("pauses", "answer").any? }
+    client.lock(place, label: "job 3", hold_at_least: 3600, linger: false).acquire.release
+    File.delete(path("PlainJob-answer"))
+    eventually("the discard") { lines("success", 2).any? }
+    assert_equal [[], 0], [lines("begins", 2), server.run("ZCARD", "schedule")]
+  end
+
+  def test_a_continuation_keeps_its_period_from_a_duplicate = assert_period_is_kept("ContinuingNightly", "RailsJob")
+
+  def test_an_iterable_job_keeps_its_period_from_a_duplicate = assert_period_is_kept("IterableNightly", "PlainJob")
+
+  def assert_period_is_kept(limit, kind)
+    %w[a b].each { |queue| worker(queue, OUTCOMES: true) }
+    push("#{limit}#{kind}", 1)
+    await_starts(1, kind)
+    shut_down("a")
+    open_all
+    application.run("enqueue(*#{["#{limit}#{kind}", own("b"), name, "#{kind}-2"]})")
     eventually("the duplicate") { lines("success", 2).any? }
     worker("a")
     eventually("the end") { lines("ends", 1).any? }
@@ -142,6 +173,8 @@ class JobTurnsTest < JobsCase
     eventually("the end") { lines("ends", 1).any? }
   end
 
+  # RescuingRailsJob decides between two jobs that call +retry_job+ in a +rescue+. One polls, and would starve the other
+  # jobs of its key if it kept its turn. The other needs their order, and has to use +retry_on+ like RetryingRailsJob.
   { "RetryingRailsJob" => [1, 0, 2], "YieldingRailsJob" => [1, 2, 0],
     "RescuingRailsJob" => [1, 2, 0] }.each do |job, order|
     define_method(:"test_the_second_run_of_a_#{job}_comes_in_the_order_#{order.join}") do

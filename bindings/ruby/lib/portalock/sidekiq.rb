@@ -121,8 +121,9 @@ module Portalock
 
     # Returns whether the job will have the same id when it is resumed. Only a job from a queue will, and only such a
     # job has an +enqueued_at+. If a shutdown interrupts a job of +perform_inline+, Sidekiq resumes the outer job that
-    # has called it, and that call then makes a job with a new id.
-    def keeps_id? = @payload&.key?("enqueued_at")
+    # has called it, and that call then makes a job with a new id. The live payload would not do: it loses that
+    # field when {Parking} prepares the return of an interrupted iterable job.
+    def keeps_id? = @fetched&.key?("enqueued_at")
 
     def wraps?(job_id) = @payload["args"].first.then { |data| data.is_a?(Hash) && data["job_id"] == job_id }
 

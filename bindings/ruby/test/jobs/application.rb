@@ -72,7 +72,8 @@ LIMITS = {
   Periodic: { on_conflict: :discard, hold_at_least: 3 }, Rated: { to: 2, hold_at_least: 1 }, Retried: {}, Twice: {},
   Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }, Reading: { shared: true, fencing: false },
   Hourly: { hold_at_least: 3600 }, Bounded: { hold_at_most: 3 }, Paced: { hold_at_least: 0.35 },
-  Nightly: { on_conflict: :discard, hold_at_least: 3600 }, Stopped: { hold_at_most: 1, on_overrun: :interrupt }
+  Nightly: { on_conflict: :discard, hold_at_least: 3600 }, Stopped: { hold_at_most: 1, on_overrun: :interrupt },
+  Undisclosed: { on_conflict: :discard, hold_at_least: 3600, disclose: false }
 }.freeze
 
 [RailsJob, PlainJob].product(LIMITS.to_a) do |base, (name, options)|
@@ -90,6 +91,42 @@ class IteratingPlainJob < SinglePlainJob
     raise Sidekiq::Job::Interrupted if File.exist?(id) && File.delete(id)
   end
 end
+
+# A nightly job of two steps. The first one lasts until the worker shuts down, or the test creates the file "open".
+class IterableNightlyPlainJob < NightlyPlainJob
+  Sidekiq.configure_server { |config| config.on(:quiet) { ENV["QUIET"] = "yes" } }
+
+  def build_enumerator(*, cursor:) = array_enumerator(%w[begins ends], cursor:)
+
+  def each_iteration(step, _key, id)
+    note(step, id)
+    sleep 0.01 until ENV.key?("QUIET") || File.exist?("open")
+  end
+
+  if defined?(Sidekiq::IterableJob)
+    include Sidekiq::IterableJob
+  else
+    def perform(*arguments)
+      each_iteration("begins", *arguments)
+      ENV.key?("QUIET") ? raise(Sidekiq::Job::Interrupted) : each_iteration("ends", *arguments)
+    end
+  end
+end
+
+# Lets a test hold a refused job back before and after its question for the holders.
+module LateQuestion
+  def holders(client)
+    pause_at("question")
+    super.tap { pause_at("answer") }
+  end
+
+  def pause_at(step)
+    file = "PlainJob-#{step}"
+    note("pauses", file) if File.exist?(file)
+    sleep 0.01 while File.exist?(file)
+  end
+end
+Portalock::JobPlace.prepend(LateQuestion)
 
 # Active Job has continuations from 8.1 on. For earlier versions, this imitates what they do at a shutdown.
 unless ActiveJob.const_defined?(:Continuable)

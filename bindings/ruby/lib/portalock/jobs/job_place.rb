@@ -44,8 +44,8 @@ module Portalock
     def once_per_period? = discards? && period.positive?
 
     # @return [Boolean] whether the rest of the period still keeps other jobs out after a shutdown has interrupted the
-    #   job. See {KeptPeriod}
-    def keeps_period? = once_per_period? && to == 1 && !shared?
+    #   job. See {KeptPeriod}. Without +disclose+ the period has no label, so the job could not tell that it is its own
+    def keeps_period? = once_per_period? && to == 1 && !shared? && @options[:disclose] != false
 
     # @return [Numeric, nil] after how many seconds the job in this place has to be interrupted; nil for never
     def interrupts_after = (@options[:hold_at_most]&.to_f&.nonzero? if limit.on_overrun == :interrupt)

@@ -44,7 +44,9 @@ module Portalock
     # For how many seconds a parked job that was chosen to run next waits for its place. The place's previous holder
     # makes that choice before its release, so the place may still be taken.
     CALLED_WAIT = 0.5
-    private_constant :Conflict, :KeptConflict, :CALLED_WAIT
+    # How often a job tries again at once if its place was taken, but has no holder a moment later.
+    QUICK_TRIES = 2
+    private_constant :Conflict, :KeptConflict, :CALLED_WAIT, :QUICK_TRIES
 
     # @param places [Array<JobPlace>]
     def initialize(job, places)
@@ -57,6 +59,7 @@ module Portalock
       # For each place, the monotonic time at which the job has to be interrupted for exceeding +hold_at_most+.
       @deadlines = {}
       @kept_periods = {}
+      @quick_tries = 0
     end
 
     # Yields the lock under which the job runs, unless it is put off or discarded.
@@ -187,9 +190,9 @@ module Portalock
     # Handles a job that is kept out by the period of another, interrupted job (see {KeptPeriod}): a new job is
     # discarded, and a retried or resumed job is put off. It is not parked: the place itself is free, so a parked job
     # would be chosen to run again at once.
-    def give_way(place, error)
-      return discard(error) unless @job.started_before?
+    def give_way(place, error) = @job.started_before? ? put_off_unparked(place, error) : discard(error)
 
+    def put_off_unparked(place, error)
       @job.parking&.leave
       put_off(place, error, parks: false)
     end
@@ -197,8 +200,18 @@ module Portalock
     def settled_by_holders?(place, error)
       holders = @tested ? place.lasting_holders(client) : place.holders(client)
       return skip_period(place) if @tested && holders.any?(&:period_only)
+      return judge_again(place, error) if unclear?(place, holders)
 
       surplus?(place, holders) ? discard(error) : put_off(place, error)
+    end
+
+    def unclear?(place, holders) = place.once_per_period? && !@job.started_before? && holders.size < place.to
+
+    # Handles a new job that may be a duplicate, but has found no holder: another duplicate may have held the place for
+    # a moment. The job must not be parked, or it would sleep through the period, and run after it.
+    def judge_again(place, error)
+      @quick_tries += 1
+      @quick_tries > QUICK_TRIES && put_off_unparked(place, error)
     end
 
     def surplus?(place, holders) = place.discards? && !@job.started_before? && place.taken_by_others?(holders, @job)
