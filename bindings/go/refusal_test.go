@@ -44,6 +44,20 @@ func TestGoroutinesAreRefusedOnlyIfOneOfThemWrites(t *testing.T) {
 	}
 }
 
+// This decides between two programs. In one, goroutines read through one Mutex, and must not refuse each other. In
+// the other, a goroutine reads again inside its own read, and so waits for itself unless it uses a second Mutex.
+func TestAHastyReaderWaitsOnlyForAReaderOfItsOwnMutex(t *testing.T) {
+	client := start(t).client(t)
+	outer := named(t, client, "schema", hastyOptions()...)
+	reader := acquired(t, outer.RAcquire)
+	next := make(chan error)
+	go func() { next <- outer.RLock(background) }()
+	awaitWaitingReaders(t, outer, 1)
+	must(t, named(t, client, "schema", hastyOptions()...).RLock(background))
+	must(t, reader.Release())
+	must(t, <-next)
+}
+
 func TestSetsThatOnlyReadDoNotRefuseEachOther(t *testing.T) {
 	set, err := start(t).client(t).NewLockSet([]SetEntry{{"a", ModeShared}, {"b", ModeShared}}, hastyOptions()...)
 	must(t, err)

@@ -34,7 +34,8 @@ static void a_reader_joins_an_old_hold(portalock::lock &&lock)
     CHECK(start([&] { return std::shared_lock(lock, 60s).owns_lock(); }).get());
 }
 
-// Otherwise a reader that waits for the read of a helper thread would deadlock with the writer.
+// This decides between two programs. In one, a reader waits for the read of a helper thread, and would deadlock with
+// the writer. In the other, the writer has a timeout below a second, and needs readers with a lock object each.
 static void a_reader_joins_a_new_hold_although_a_writer_waits(const portalock::client &client, const portalock::client &other)
 {
     portalock::lock readers = lock_of(client, "new"), writer = lock_of(other, "new");
@@ -44,8 +45,42 @@ static void a_reader_joins_a_new_hold_although_a_writer_waits(const portalock::c
     await([&] { return other.probe_holders("new", 60s).size() == 2; });
     const bool has_joined = another_thread_joins(readers);
     CHECK(has_joined || std::chrono::steady_clock::now() - begun >= 1s);
+    CHECK(!lock_of(client, "new").try_lock_shared());
     first.unlock();
     written.get();
+}
+
+// This decides between two programs. In one, a thread hands all its reads to tasks, and would starve the writer. In
+// the other, it also keeps a read, and would wait for itself. That one has to share its read with the tasks.
+static void a_thread_that_hands_its_reads_on_stops_passing_a_writer(portalock::lock &&lock)
+{
+    auto outer = std::make_shared<std::shared_lock<portalock::lock>>(lock);
+    auto written = start([&] { const std::lock_guard guard(lock); });
+    await([&] { return !another_thread_joins(lock); });
+    int handed = 0;
+    for (; handed < 20 && lock.try_lock_shared(); handed++)
+        start([&] { lock.unlock_shared(); }).get();
+    CHECK(handed == 7);
+    for (int task = 0; task < 20; task++)
+        CHECK(start([outer] { return outer->mutex()->is_held(); }).get());
+    outer.reset();
+    written.get();
+}
+
+// This decides between two programs. In one, a late reader needs its whole limit, or a writer would enter while it
+// reads. In the other, readers must not wait for each other, and need a lock object each.
+static void with_a_limit_a_late_reader_waits_for_the_earlier_ones(const portalock::client &client)
+{
+    portalock::lock_options limited;
+    limited.session_timeout(60s).hold_at_most(1h);
+    portalock::lock lock(client, "limited", limited);
+    std::shared_lock first(lock);
+    std::this_thread::sleep_for(1100ms);
+    auto late = start([&] { return std::shared_lock(lock, 60s).owns_lock(); });
+    CHECK(portalock::lock(client, "limited", limited).try_lock_shared_for(60s));
+    CHECK(late.wait_for(300ms) == std::future_status::timeout);
+    first.unlock();
+    CHECK(late.get());
 }
 
 #ifdef PORTALOCK_HAS_STOP_TOKEN
@@ -159,6 +194,8 @@ try {
     const portalock::client own(argv[1]), sharing(argv[1], portalock::client_options().shared_connection());
     a_reader_joins_an_old_hold(lock_of(own, "old"));
     a_reader_joins_a_new_hold_although_a_writer_waits(own, sharing);
+    a_thread_that_hands_its_reads_on_stops_passing_a_writer(lock_of(own, "tasks"));
+    with_a_limit_a_late_reader_waits_for_the_earlier_ones(own);
 #ifdef PORTALOCK_HAS_STOP_TOKEN
     a_nested_read_joins_after_another_thread_has_handed_one_on(lock_of(own, "handed"));
     readers_see_writers_of_every_object(own, sharing);
