@@ -26,6 +26,10 @@ class JobShardsTest < JobsCase
     assert_equal balance, seen("ReplicatedAccount, look_up: :default")
   end
 
+  def test_neither_a_further_load_nor_an_unreported_one_spoils_a_fresh_record
+    %w[ComparingAccount RawAccount].each { |model| assert_equal "101", seen("#{model}, look_up: :default"), model }
+  end
+
   def test_the_reload_switches_only_the_models_that_the_look_up_has_switched
     assert_equal "5001", seen("RatedAccount, look_up: [:two, Sharded]")
   end

@@ -59,9 +59,21 @@ class CachingAccount < Account
   def self.find(...) = (@find ||= on(:two) { super })
 end
 
-# A model whose +find+ reads the replica of shard two, which never catches up.
+# A model whose +find+ reads the replica of shard two, which never catches up, and selects a further column.
 class ReplicatedAccount < Account
-  def self.find(...) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { super }
+  def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { select("*, 0 AS fee").find(id) }
+
+  def total = super - fee
+end
+
+# A model whose +find+ also loads another account, from another shard's replica.
+class ComparingAccount < Account
+  def self.find(id) = super.tap { ReplicatedAccount.find(1) }
+end
+
+# A model whose +find+ queries in a way that Rails does not report as a load.
+class RawAccount < Account
+  def self.find(_id) = instantiate(connection.select_one("SELECT * FROM accounts"))
 end
 
 # A model that queries the database without shards each time a record is loaded.

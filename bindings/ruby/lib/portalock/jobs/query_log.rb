@@ -18,13 +18,13 @@ module Portalock
 
     # @return [Array] the connection pools of all queries
     attr_reader :pools
-    # @return [Shard, nil] where the model was last loaded from; nil if it was not loaded, as with a cache
-    attr_reader :source
+    # @return [Array<Shard>] where the model was loaded from; empty if it was not loaded, as with a cache
+    attr_reader :sources
 
     def initialize(model)
       @table = model.table_name
       @pools = []
-      @source = nil
+      @sources = []
     end
 
     # Yields, and records the block's queries.
@@ -41,7 +41,7 @@ module Portalock
 
       # Compare the tables, because +find+ may query through a parent class or a subclass.
       loaded = payload[:class_name]&.safe_constantize
-      @source = Shard.new(loaded) if loaded&.table_name == @table
+      @sources << Shard.new(loaded) if loaded&.table_name == @table
     end
   end
 end

@@ -8,8 +8,8 @@ module Portalock
   # default scopes, and through the application's own locator or +find+.
   # @api private
   class RecordLookUp
-    UNKNOWN_SHARD = "%s.find has given no fresh record, and its shard is unknown. So a job's argument is not " \
-                    "reloaded after the grant, and may be stale. Load it again in perform"
+    UNKNOWN_SHARD = "%s.find has given no fresh record, and its shard is unknown. So a job's argument may " \
+                    "be stale after the grant. Load it again in perform"
     private_constant :UNKNOWN_SHARD
 
     # @return [Hash] the changes that the record's own callbacks have made at the look-up, such as defaults
@@ -52,30 +52,43 @@ module Portalock
 
     def own_find?(model) = model.method(:find).owner != ::ActiveRecord::Base.method(:find).owner
 
-    # Reloads through the model's own +find+. If that +find+ answers from a cache, or no longer finds the record (say, a
-    # cancelled order), it gives no fresh values. A plain reload is the fallback, but only if it is sure to read the
-    # same shard as +find+ would.
+    # Reloads through the model's own +find+. If that +find+ answers from a cache or a replica, or no longer finds the
+    # record (say, a cancelled order), it gives no fresh values. A plain reload is the fallback, but only if it is sure
+    # to read the same shard as +find+ would.
     def find_again(id)
       log = QueryLog.new(@record.class)
       copy = log.record { locate(id) }
-      is_found = copy.is_a?(::ActiveRecord::Base)
-      return reload_from(log.source, copy) if is_found && log.source
-      return reload_unscoped if (!is_found && log.pools == [@record.class.connection_pool]) || @shard.only?
+      return reload_with { copy } if copy && !log.sources.all?(&:lagging?)
+
+      shard = shard_of(copy, log)
+      return shard.visit { reload_unscoped(copy) } if shard
 
       Log.once([@record.class.name, :find], format(UNKNOWN_SHARD, @record.class))
-      nil
+      copy && reload_with { copy }
     end
 
     def locate(id)
-      ::GlobalID::Locator.locate(id)
+      ::GlobalID::Locator.locate(id).then { |found| found if found.is_a?(::ActiveRecord::Base) }
     rescue ::ActiveRecord::RecordNotFound
       nil
     end
 
-    # A replica may lack what the lock's previous holder has written, so its copy only tells which shard to read.
-    def reload_from(source, copy) = source.lagging? ? source.visit { reload_unscoped } : reload_with { copy }
+    # Returns the shard on which +find+ has looked for the record, if that is certain.
+    def shard_of(copy, log)
+      return log.sources.first if copy && log.sources.map(&:name).uniq.one?
 
-    def reload_unscoped = reload_with { |query| @record.class.unscoped(&query) }
+      @shard if (!copy && log.pools == [@record.class.connection_pool]) || @shard.only?
+    end
+
+    # @param copy [Object, nil] the result of +find+, whose further columns a plain query would lack
+    def reload_unscoped(copy = nil)
+      reload_with { |query| @record.class.unscoped(&query).tap { |fresh| add_columns(fresh, copy) if copy } }
+    end
+
+    def add_columns(fresh, copy)
+      to, from = [fresh, copy].map { |record| record.instance_variable_get(:@attributes) }
+      (from.keys - to.keys).each { |name| to[name] = from[name] }
+    end
 
     # Calls the record's +reload+, with the block in place of the query. The object stays the same, so a callback that
     # has memoized the record sees the fresh values. A model that overrides +reload+ still resets what it has computed.

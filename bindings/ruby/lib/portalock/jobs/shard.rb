@@ -4,6 +4,8 @@ module Portalock
   # Remembers which shard a model of Active Record uses at one moment, so that a later query can go to the same shard.
   # @api private
   class Shard
+    attr_reader :name
+
     def initialize(model)
       @model = model
       @name = current_of(model)
