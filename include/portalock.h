@@ -1845,8 +1845,8 @@ void pl_lock_free(struct pl_lock *lock);
  * for ever: locks stay held, and losses are reported. The queue is full at 4096 lines. Then it
  * drops lines, and a later line has their number in the field `dropped`.
  *
- * Call `pl_log_flush` before you exit or remove the handler, or its last lines may be lost. If a
- * queued handler replaces it, that one gets the rest, once a running `call` has returned.
+ * Call `pl_log_flush` before you exit or replace the handler, or its last lines may be lost. Only
+ * another queued handler gets those of its own level, once a running `call` has returned.
  *
  * @param level    the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
  * @param handler  the handler; its `drop` is called also if this function fails

@@ -1297,6 +1297,8 @@ private:
         outcome checked = ask(pl_hold_check, handle(), hold);
         if (!checked.is(errc::timeout) || how == leaving::unreported)
             return checked;
+        if (how == leaving::unused)
+            return pl_hold_is_held(handle(), hold) ? outcome() : outcome(PL_LOST);
         // A check gives up during a stall that the hold survives. So wait as a single reader's release does.
         const bool is_timed = confirm_ms >= 0;
         const std::int64_t left_ms = is_timed ? confirm_ms - to_ms(steady::now() - begun) : pl_lock_certain_for(handle());

@@ -43,6 +43,13 @@ static void *run_jobs(void *lock)
     return error;
 }
 
+/* Runs on a thread of its own, so a log that stalls costs no lock. */
+static void print_line(void *file, pl_log_level level, const char *line)
+{
+    (void)level;
+    fprintf(file, "shutdown: %s\n", line);
+}
+
 static int fail(pl_error *error)
 {
     fprintf(stderr, "shutdown: %s\n", pl_error_message(error));
@@ -87,10 +94,13 @@ int main(int argc, char **argv)
     pl_client *client = NULL;
     pl_lock *lock = NULL;
     pl_error *error;
-    const bool made = pl_client_new(argv[1], NULL, &client, &error) == PL_OK &&
+    const pl_log_handler handler = {stderr, print_line, NULL};
+    const bool made = pl_set_log_handler_queued(PL_LOG_WARN, handler, &error) == PL_OK &&
+                      pl_client_new(argv[1], NULL, &client, &error) == PL_OK &&
                       pl_lock_new(client, argv[2], NULL, &lock, &error) == PL_OK;
     const int failed = made ? serve(lock) : fail(error);
     pl_lock_free(lock);
     pl_client_free(client);
+    pl_log_flush(1000, NULL);
     return failed;
 }

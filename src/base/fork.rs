@@ -27,6 +27,9 @@ static SOCKETS: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 static LATEST_LOOKUP: Mutex<Option<Instant>> = Mutex::new(None);
 /// How many values of `RunningLookup` exist.
 static RUNNING_LOOKUPS: AtomicU32 = AtomicU32::new(0);
+/// Lets one thread fork at a time. Unlike the other mutexes, it stays locked in a `SuspendedFork`.
+/// A second fork could otherwise take those, and then wait for a mutex of the program's handlers.
+static ONE_FORK: Mutex<()> = Mutex::new(());
 static FORKING: Forking = Forking(UnsafeCell::new(None));
 /// The id of the process that forks, between our handlers before and after the fork. Otherwise 0.
 /// Handlers that the program has registered before ours run in between, and may call the library.
@@ -40,6 +43,7 @@ struct Forking(UnsafeCell<Option<Guards>>);
 struct Guards {
     sockets: MutexGuard<'static, Vec<RawFd>>,
     _latest_lookup: MutexGuard<'static, Option<Instant>>,
+    one_fork: MutexGuard<'static, ()>,
 }
 
 // SAFETY: only the fork handlers below use the cell, and only while they hold the mutex of `SOCKETS`.
@@ -86,12 +90,16 @@ fn install_handlers() {
 }
 
 extern "C" fn before_fork() {
+    prepare_fork(lock(&ONE_FORK));
+}
+
+fn prepare_fork(one_fork: MutexGuard<'static, ()>) {
     let latest_lookup = lock(&LATEST_LOOKUP);
     if let Some(latest) = *latest_lookup {
         await_lookups(latest);
     }
     // Lock the sockets only after the wait, because the keep-alive thread needs them.
-    let guards = Guards { sockets: sockets(), _latest_lookup: latest_lookup };
+    let guards = Guards { sockets: sockets(), _latest_lookup: latest_lookup, one_fork };
     // SAFETY: this thread holds the mutex; see `Forking`.
     unsafe { *FORKING.0.get() = Some(guards) };
     FORKING_THREAD.store(this_thread(), Ordering::Relaxed);
@@ -105,9 +113,14 @@ fn this_thread() -> usize {
 }
 
 extern "C" fn in_parent() {
+    drop(undo_preparation());
+}
+
+fn undo_preparation() -> Option<MutexGuard<'static, ()>> {
     FORKING_PROCESS.store(0, Ordering::Relaxed);
-    // SAFETY: as above.
-    drop(unsafe { (*FORKING.0.get()).take() });
+    // SAFETY: only the thread that forks calls this, and it holds the mutex; see `Forking`.
+    let guards = unsafe { (*FORKING.0.get()).take() };
+    guards.map(|guards| guards.one_fork)
 }
 
 /// Closes the child's copies of the sockets. Otherwise the parent's locks would stay held after the parent's
@@ -144,7 +157,7 @@ fn generation() -> u32 {
 
 /// Unlocks the mutexes of a fork while an older fork handler calls the library in the parent. A
 /// call that opens or closes a socket, or waits for a thread that does, would otherwise deadlock.
-pub(crate) struct SuspendedFork(());
+pub(crate) struct SuspendedFork(Option<MutexGuard<'static, ()>>);
 
 impl SuspendedFork {
     /// Returns `None` unless the calling thread is inside a fork, on the parent's side.
@@ -154,14 +167,15 @@ impl SuspendedFork {
         if !is_forking || forking != std::process::id() {
             return None;
         }
-        in_parent();
-        Some(Self(()))
+        Some(Self(undo_preparation()))
     }
 }
 
 impl Drop for SuspendedFork {
     fn drop(&mut self) {
-        before_fork();
+        if let Some(one_fork) = self.0.take() {
+            prepare_fork(one_fork);
+        }
     }
 }
 

@@ -22,6 +22,7 @@ try {
     const release plain = [](portalock::lock &lock, std::error_code &ec) { lock.release(ec); };
     const release hasty = [](portalock::lock &lock, std::error_code &ec) { lock.release_wait(10ms, ec); };
     const release patient = [](portalock::lock &lock, std::error_code &ec) { lock.release_wait(10min, ec); };
+    const release unused = [](portalock::lock &lock, std::error_code &ec) { lock.release_unused(ec); };
     std::vector<reading> readings;
     const auto read = [&](int readers, std::chrono::seconds session, const release &leave, std::error_code expected) {
         portalock::lock lock(client, "report", portalock::lock_options().session_timeout(session));
@@ -33,6 +34,7 @@ try {
         read(readers, 600s, plain, {});
         read(readers, 600s, patient, {});
         read(readers, 600s, hasty, portalock::errc::timeout);
+        read(readers, 5s, unused, {});
         read(readers, 5s, plain, portalock::errc::lost);
     }
 

@@ -47,6 +47,11 @@ fn an_older_prepare_or_parent_handler_frees_objects_in_any_state() {
 }
 
 #[test]
+fn two_threads_can_fork_while_an_older_handler_calls_the_library() {
+    run(&Program::compile("tests/c/two_forks.c", SHARED), &[]);
+}
+
+#[test]
 fn frees_do_not_each_wait_for_a_blocked_callback_thread() {
     run(&Program::compile("tests/c/blocked_drop.c", SHARED), &[]);
 }
