@@ -186,7 +186,7 @@ pub enum Mutant {
     WasteSeats,
     /// Never visits the lock channel from the line.
     NeverVisit,
-    /// Lets each request on a shared connection join by itself. Under overload none has the time for a grant or a reap scan.
+    /// Lets each request on a shared connection join by itself. Under overload none has the time for a grant.
     NeverInherit,
     /// Lets each request on a shared connection inherit the place of one that gives up, however much later it came.
     InheritAnyPlace,
@@ -240,6 +240,12 @@ pub enum Mutant {
     ConfirmOnlyByDns,
     /// Keeps the open connections when a sentinel names the same master, although another server process has that name by now.
     ConfirmAnyProcess,
+    /// Lets a scout take the lock when all members have answered.
+    ScoutIsGranted,
+    /// Lets a scout reap although no message has reached it.
+    ScoutNeedsNoEcho,
+    /// Lets a scout reap long after the last request for the lock.
+    ScoutReapsUnwanted,
 }
 
 /// The fault that is switched on. Without the feature `mutants` none has an effect.

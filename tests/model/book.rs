@@ -217,7 +217,7 @@ impl<'a> Book<'a> {
         if let Some(shared_id) = self.case.shared_id(who) {
             contender.move_to_shared_connection(shared_id);
         }
-        contender
+        if self.case.plan(who).is_scout { contender.scouting() } else { contender }
     }
 
     pub fn start(&mut self, who: u8) -> Reaction {
@@ -520,6 +520,10 @@ impl<'a> Book<'a> {
             return Input::Ping(Ping::new(ReplyTo::Token(token), asker, audience));
         }
         let plan = self.case.plan(who);
+        if plan.is_scout {
+            let asker = portalock::protocol::Asker::Observer;
+            return Input::Ping(Ping::new(ReplyTo::Token(token), asker, Audience::All));
+        }
         let asker = portalock::protocol::Asker::Member {
             id: self.id(who, message.t),
             wants: plan.wants,
@@ -632,9 +636,10 @@ impl<'a> Book<'a> {
             | Output::OfferTurn => {
                 return None;
             }
-            Output::Leave => {
-                Effect::Leave { known: true, keeps_seat: has_seats && phase == Phase::BackingOff }
-            }
+            Output::Leave => Effect::Leave {
+                known: !self.case.plan(who).is_scout,
+                keeps_seat: has_seats && phase == Phase::BackingOff,
+            },
             Output::Gone => Effect::Gone,
             Output::Broken(why) => Effect::Broken(why),
             // Any member may be reaped at any time here. The simulator checks which ones are.

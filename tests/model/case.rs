@@ -20,6 +20,7 @@ pub struct Plan {
     pub id: HolderId,
     /// The number of heirs that may take over its contender, one after the other.
     pub heirs: u8,
+    pub is_scout: bool,
 }
 
 /// What the holds of a member keep on the node.
@@ -93,6 +94,8 @@ pub struct Case {
     pub foreign_member: Option<ForeignMember>,
     /// Whether to compare the contenders that have equal hashes.
     pub audited: bool,
+    /// Whether no message reaches a scout, as behind a faulty proxy.
+    pub deaf_scouts: bool,
     /// The only property to check, if it is set.
     pub only: Option<Property>,
     pub mutant: Option<Mutant>,
@@ -100,7 +103,7 @@ pub struct Case {
 
 impl Case {
     /// Creates a case. There is one string for each member, and one letter for each of its rounds:
-    /// `W` for a writer, `R` for a reader. Ids rise by round, and within a round by member. Every
+    /// `W` for a writer, `R` for a reader, `S` for a scout. Ids rise by round, and within a round by member. Every
     /// member may start at any moment. So each order of joining is explored. With `WWR` the reader
     /// has the highest id, and joins at any time.
     pub fn new(members: &[&str]) -> Self {
@@ -111,9 +114,9 @@ impl Case {
                 let Some(letter) = modes.as_bytes().get(round) else { continue };
                 let member = member as u8;
                 let after = plans.iter().rposition(|p| p.member == member).map(|at| at as u8);
-                let wants = if *letter == b'W' { Mode::Exclusive } else { Mode::Shared };
+                let wants = if *letter == b'R' { Mode::Shared } else { Mode::Exclusive };
                 let id = HolderId((plans.len() as u128 + 1) << 64);
-                plans.push(Plan { member, after, wants, id, heirs: 0 });
+                plans.push(Plan { member, after, wants, id, heirs: 0, is_scout: *letter == b'S' });
             }
         }
         assert!(plans.len() <= MAX_ACQUIRES);
@@ -147,6 +150,7 @@ impl Case {
             expects_turn: false,
             foreign_member: None,
             audited: false,
+            deaf_scouts: false,
             only: None,
             mutant: None,
         }
@@ -171,6 +175,11 @@ impl Case {
     pub fn reversed(self) -> Self {
         let ranks: Vec<u8> = (0..self.plans.len() as u8).rev().collect();
         self.ids(&ranks)
+    }
+
+    /// Such a scout never ends by itself, so progress is not checked.
+    pub fn deaf_scouts(self) -> Self {
+        Self { deaf_scouts: true, live: false, ..self.named("deaf scouts") }
     }
 
     pub fn crashes(self, crashes: u8) -> Self {

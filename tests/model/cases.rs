@@ -297,3 +297,14 @@ fn waiters_with_tickets_of_another_counter_are_safe_and_served() {
     holds(case().other_counter(1).crashes(1), 5_000);
     holds(case().other_counter(1).two_streams(), 5_000);
 }
+
+#[test]
+fn a_scout_is_never_granted_and_holds_nobody_up() {
+    for members in [["W", "S"], ["S", "R"]] {
+        holds(Case::new(&members).crashes(1).reaped().premature(1), 100);
+        holds(Case::new(&members).two_streams().crashes(1).unlisted(), 100);
+        holds(Case::new(&members).deaf_scouts().premature(1), 100);
+    }
+    holds(Case::new(&["S", "W", "W"]).one_pipeline(), 1_000);
+    holds(Case::new(&["W", "S", "R"]).one_pipeline().crashes(1).reaped(), 1_000);
+}

@@ -188,3 +188,13 @@ fn heir_forgets_key_checks_is_found() {
     let case = Case::new(&["W", "W"]).guarded(&[Period, Period]).heirs(&[1, 0]);
     breaks(Property::Exclusion, Mutant::HeirForgetsKeyChecks, case);
 }
+
+#[test]
+fn scout_is_granted_is_found() {
+    breaks(Property::Exclusion, Mutant::ScoutIsGranted, Case::new(&["W", "S"]));
+}
+
+#[test]
+fn scout_needs_no_echo_is_found() {
+    breaks(Property::Echo, Mutant::ScoutNeedsNoEcho, Case::new(&["W", "S"]).deaf_scouts());
+}

@@ -25,7 +25,9 @@ impl Rules<'_> {
                 world.at_mut(who).keeps_reply = command.n == 1;
             }
             Kind::CountJoin => {
-                let joined = if self.reads(who) {
+                let joined = if self.case.plan(who).is_scout {
+                    reply(Kind::Joined).count(1)
+                } else if self.reads(who) {
                     reply(Kind::Joined).count(self.writers(world) + 1)
                 } else {
                     let line = self.in_line(world);
@@ -60,7 +62,9 @@ impl Rules<'_> {
             Kind::Call => self.call(world, who, command),
             // The question and the answers are one step here. A live member always answers.
             Kind::AskAlive => {
-                let lives = |other: u8| world.at(other).subscribed && world.at(other).actor != DEAD;
+                let lives = |other: u8| {
+                    world.subscribers(self.case) & just(other) != 0 && world.at(other).actor != DEAD
+                };
                 if world.foreign.subscribed || self.case.acquires().any(lives) {
                     self.deliver(world, who, Message::new(Kind::Alive, who));
                 }
@@ -158,6 +162,12 @@ impl Rules<'_> {
     }
 
     pub fn deliver(&self, world: &mut World, who: u8, message: Message) {
+        if self.case.deaf_scouts
+            && self.case.plan(who).is_scout
+            && matches!(message.kind, Kind::Ping | Kind::Pong)
+        {
+            return;
+        }
         let two_streams = self.case.two_streams && message.kind.is_reply();
         let acquire = world.at_mut(who);
         match acquire.actor {
@@ -167,8 +177,11 @@ impl Rules<'_> {
         }
     }
 
-    /// Readers do not receive the `left` event of a reader.
+    /// Readers do not receive the `left` event of a reader. A scout gets only its echo.
     fn hears(&self, who: u8, message: Message) -> bool {
+        if self.case.plan(who).is_scout {
+            return message.kind == Kind::Ping && message.who == who;
+        }
         message.kind != Kind::Left || !self.reads(who) || !self.reads(message.who)
     }
 
@@ -260,7 +273,7 @@ impl Rules<'_> {
             owing |= just(self.case.foreign_number());
         }
         for to in self.case.acquires() {
-            if !world.at(to).subscribed {
+            if !world.at(to).subscribed || self.case.plan(to).is_scout {
                 continue;
             }
             // The reader receives its own ping on its response channel. If there is a foreign

@@ -146,6 +146,8 @@ pub enum Property {
     Promise,
     /// The replies of the node always make sense to a contender.
     Sense,
+    /// A contender that no message reaches reaps nobody.
+    Echo,
     /// From every state every acquire can end without further failures.
     Progress,
 }
@@ -479,6 +481,9 @@ impl<'a> Rules<'a> {
             Effect::CountWriters => self.write(world, who, &[Kind::CountWriters]),
             Effect::LookForTurn => self.write(world, who, &[Kind::LookForTurn]),
             Effect::ListMembers => self.write(world, who, &[Kind::ListMembers]),
+            Effect::Kill(whom) if self.case.deaf_scouts && self.case.plan(who).is_scout => {
+                return violated(Property::Echo, format!("#{who} reaps #{whom} without an echo"));
+            }
             Effect::Kill(whom) => {
                 world.at_mut(who).commands.push(Message::new(Kind::Kill, whom));
             }
@@ -569,7 +574,7 @@ impl<'a> Rules<'a> {
         if !(to_foreign && stale) {
             world.at_mut(who).commands.push(answer);
         }
-        if to_foreign {
+        if to_foreign || self.case.plan(to).is_scout {
             return;
         }
         let waiting = state == state_code(portalock::protocol::State::Waiting);

@@ -21,7 +21,8 @@ pub fn just(who: u8) -> Set {
 #[derive(Clone, Copy, Default)]
 pub struct Acquire {
     pub actor: Actor,
-    /// Whether the node has a subscription of this acquire to the lock channel.
+    /// Whether the node has a subscription of this acquire to the lock channel. A scout has only its
+    /// response channels.
     pub subscribed: bool,
     /// Whether the subscribed response channel belongs to an older ping than the latest one.
     pub reply_stale: bool,
@@ -99,7 +100,8 @@ impl World {
     }
 
     pub fn subscribers(&self, case: &Case) -> Set {
-        let ours: Set = case.acquires().filter(|who| self.at(*who).subscribed).map(just).sum();
+        let is_member = |who: &u8| self.at(*who).subscribed && !case.plan(*who).is_scout;
+        let ours: Set = case.acquires().filter(is_member).map(just).sum();
         let theirs = if self.foreign.subscribed { just(case.foreign_number()) } else { 0 };
         ours | theirs
     }

@@ -39,7 +39,7 @@ impl World {
         self.now + self.hosts[self.host_of(actor)].skew
     }
 
-    fn arrival(&self, actor: usize) -> Arrival {
+    pub fn arrival(&self, actor: usize) -> Arrival {
         Arrival::of(Duration::from_micros(self.day_time(actor)))
     }
 
@@ -73,7 +73,10 @@ impl World {
             Doing::Idle(until) if self.now >= until => self.begin(actor),
             Doing::Acquiring(job) => match self.work_on(actor, job) {
                 Some(Ok(())) => self.hold(actor),
-                Some(Err(error)) => self.ends(actor, error.status()),
+                Some(Err(error)) => {
+                    self.send_scouts(actor, &error);
+                    self.ends(actor, error.status());
+                }
                 None => {}
             },
             Doing::Holding(_) if self.actors[actor].machine.loss().is_some() => self.rest(actor),
@@ -143,7 +146,7 @@ impl World {
         }
     }
 
-    fn stands(&self, host: usize, line: usize) -> bool {
+    pub fn stands(&self, host: usize, line: usize) -> bool {
         self.hosts[host].lines[line].as_ref().is_some_and(|place| place.session.is_open())
     }
 
@@ -216,7 +219,9 @@ impl World {
     /// Passes an event of a connection to its lock object.
     pub fn heard(&mut self, host: usize, attempt: AttemptId, what: RequestEvent) {
         let is_its = |actor: &&usize| self.actors[**actor].attempt == attempt;
-        let Some(actor) = self.hosts[host].actors.iter().find(is_its).copied() else { return };
+        let Some(actor) = self.hosts[host].actors.iter().find(is_its).copied() else {
+            return self.tell_scout(host, attempt, what);
+        };
         self.trace(|| format!("actor {actor} is told {what:?}"));
         self.note_contention(actor, &what);
         if let RequestEvent::Failed(_) = what {
@@ -295,7 +300,11 @@ impl Driver for World {
         if join.connect_within.is_none() {
             return Input::NoConnection;
         }
-        let line = self.dial(host, Some(join.kind.timeouts));
+        let shared_for = self.setup.shares[host].then_some(join.kind.timeouts);
+        let line = self.dial(host, shared_for);
+        if let Some(timeouts) = shared_for {
+            self.hosts[host].shared.push((timeouts, line));
+        }
         assert!(self.move_in(actor, join, line), "a new connection refuses an acquire");
         Input::Joined { is_new: true }
     }

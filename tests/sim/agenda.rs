@@ -36,6 +36,8 @@ pub enum Event {
     Ring { host: usize, life: u32, line: usize, due: Moment },
     /// The application's thread continues.
     Act { host: usize, life: u32, actor: usize },
+    /// The keep-alive thread drives a scout.
+    Scout { host: usize, life: u32, scout: usize },
     /// The application cancels this acquire.
     Cancel { host: usize, life: u32, actor: usize, serial: u64 },
     /// A failure begins.

@@ -218,6 +218,7 @@ impl World {
         victim.lines.clear();
         victim.pool.clear();
         victim.shared.clear();
+        victim.scouts = Default::default();
         victim.list_cache = portalock::simulation::ClientListCache::with_connections();
         victim.full_lists.clear();
         for actor in victim.actors.clone() {

@@ -103,13 +103,12 @@ impl Scene {
     }
 }
 
-/// The cancelled request is in the line, or on its way there.
 #[test]
-fn without_overload_the_request_after_one_in_the_line_gets_a_free_lock_in_one_round_trip() {
+fn without_overload_the_request_after_a_cancelled_one_gets_a_free_lock_in_one_round_trip() {
     let is_quick = |scene: Scene, mutant| {
         scene.time_to_free_lock(mutant).is_some_and(|took| took <= scene.round_trip + SLACK)
     };
-    let scenes = || Scene::all(false).into_iter().filter(|scene| scene.waiters >= 6);
+    let scenes = || Scene::all(false).into_iter();
     for scene in scenes() {
         assert!(is_quick(scene, None), "{scene:?}");
     }
@@ -174,8 +173,9 @@ fn order_is_kept_behind_a_silent_holder(seed: u64, writers: &[Writer]) -> bool {
 }
 
 #[test]
-fn a_request_that_gives_up_during_a_scan_lets_the_next_one_overtake_nobody() {
-    let scenes: [&[Writer]; 3] = [
+fn a_request_that_gives_up_during_a_scan_leaves_the_order_of_the_others() {
+    let scenes: [&[Writer]; 4] = [
+        &[(1, 0, Some(500)), (1, 100, None), (3, 1_200, None)],
         // No other member can see the third writer, which waits within its connection.
         &[(2, 0, None), (1, 100, Some(700)), (2, 200, None), (1, 400, None)],
         &[(1, 0, Some(800)), (2, 100, Some(850)), (1, 200, None), (2, 400, None)],

@@ -9,6 +9,7 @@ use portalock::simulation::{AttemptId, ClientListCache, HoldStatus, Job, Machine
 
 use crate::agenda::{Event, Moment};
 use crate::clock::Clock;
+use crate::scouts::HostScouts;
 use crate::socket::Plug;
 
 /// A machine with one process. The process may be started again.
@@ -36,6 +37,7 @@ pub struct Host {
     pub pool: Vec<usize>,
     /// The shared connections, if the process uses them. The latest one for some timeouts counts.
     pub shared: Vec<(HoldTimeouts, usize)>,
+    pub scouts: HostScouts,
     pub list_cache: Arc<ClientListCache>,
     /// When the server made a full list for this process.
     pub full_lists: Vec<Moment>,

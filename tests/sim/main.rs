@@ -48,6 +48,7 @@ mod refusals;
 mod resp;
 mod routing;
 mod scenarios;
+mod scouts;
 mod scripts;
 mod setup;
 mod sharing;

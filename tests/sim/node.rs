@@ -282,8 +282,12 @@ impl Node {
         let client = self.clients.get_mut(&conn).expect("the client is connected");
         let only_listens = !client.is_resp3 && !client.channels.is_empty();
         match words {
-            [b"SUBSCRIBE", channels @ ..] => self.subscribe(conn, channels),
-            [b"UNSUBSCRIBE", channels @ ..] => self.unsubscribe(conn, channels),
+            [verb @ (b"SUBSCRIBE" | b"SSUBSCRIBE"), channels @ ..] => {
+                self.subscribe(conn, verb, channels)
+            }
+            [verb @ (b"UNSUBSCRIBE" | b"SUNSUBSCRIBE"), channels @ ..] => {
+                self.unsubscribe(conn, verb, channels)
+            }
             [b"PING"] if only_listens => client.out.extend(b"*2\r\n$4\r\npong\r\n$0\r\n\r\n"),
             _ if only_listens => client.out.extend(b"-ERR not allowed in this context\r\n"),
             [b"CLUSTER", b"INFO"] if self.has_stood.is_some() => {
@@ -328,11 +332,11 @@ impl Node {
                 self.reply(conn, |out| bulk(out, text.as_bytes()));
             }
             [b"CLIENT", b"KILL", b"ID", id, b"TYPE", b"pubsub"] => self.kill(conn, id),
-            [b"PUBLISH", channel, payload] => {
+            [b"PUBLISH" | b"SPUBLISH", channel, payload] => {
                 let receivers = self.publish_from(conn, channel, payload);
                 self.reply(conn, |out| int(out, receivers));
             }
-            [b"PUBSUB", b"NUMSUB", channels @ ..] => self.count(conn, channels),
+            [b"PUBSUB", b"NUMSUB" | b"SHARDNUMSUB", channels @ ..] => self.count(conn, channels),
             [b"EVAL" | b"EVALSHA", ..] => {
                 let reply = self.eval(conn, words);
                 self.reply(conn, |out| any(out, &reply));
@@ -353,6 +357,8 @@ impl Node {
                 let exists = self.keys.expire(key, number(seconds));
                 self.reply(conn, |out| int(out, exists.into()));
             }
+            // A cluster's node is asked this about a key that never expires.
+            [b"PERSIST", _] => self.reply(conn, |out| int(out, 0)),
             [b"INCR", key] => {
                 let value = self.keys.increment(key);
                 self.reply(conn, |out| int(out, value));
@@ -408,7 +414,7 @@ impl Node {
         });
     }
 
-    fn subscribe(&mut self, conn: usize, channels: &[&[u8]]) {
+    fn subscribe(&mut self, conn: usize, verb: &[u8], channels: &[&[u8]]) {
         for channel in channels {
             self.channels.entry(channel.to_vec()).or_default().insert(conn);
             let client = self.clients.get_mut(&conn).expect("the client is connected");
@@ -416,14 +422,14 @@ impl Node {
             push_subscription(
                 &mut client.out,
                 client.is_resp3,
-                b"subscribe",
+                &verb.to_ascii_lowercase(),
                 channel,
                 client.channels.len(),
             );
         }
     }
 
-    fn unsubscribe(&mut self, conn: usize, channels: &[&[u8]]) {
+    fn unsubscribe(&mut self, conn: usize, verb: &[u8], channels: &[&[u8]]) {
         for channel in channels {
             self.remove_member(conn, channel);
             let client = self.clients.get_mut(&conn).expect("the client is connected");
@@ -432,7 +438,7 @@ impl Node {
             push_subscription(
                 &mut client.out,
                 client.is_resp3,
-                b"unsubscribe",
+                &verb.to_ascii_lowercase(),
                 channel,
                 client.channels.len(),
             );

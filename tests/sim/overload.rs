@@ -6,7 +6,7 @@ use portalock::protocol::Mutant;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::arrivals::{Pace, has_patient_waiter_got_it, member, world};
 use crate::dice::Dice;
-use crate::effort::{is_brief, sample_of, share_of};
+use crate::effort::{sample_of, share_of};
 use crate::faults::Fault;
 use crate::heirs::{cancelled_after, signs_of_overload};
 use crate::scenarios::HELD;
@@ -236,7 +236,7 @@ fn order_is_kept(
 fn behind_one_holder_a_request_that_gives_up_changes_no_order() {
     for case in [(false, 1, 0), (false, 6, 0), (false, 1, 8), (true, 1, 0), (true, 6, 0)] {
         // The steps are shorter than a round trip, so the first request also gives up during a ping.
-        for limit in (1_000..1_500).step_by(if is_brief() { 37 } else { 9 }) {
+        for limit in sample_of((1_000..1_500).step_by(5)) {
             assert!(order_is_kept(case, false, limit, None), "{case:?}, {limit} ms");
             assert!(order_is_kept(case, true, limit, None), "{case:?}, {limit} ms, overloaded");
         }

@@ -64,6 +64,8 @@ pub struct Setup {
     pub is_resp2: bool,
     /// How long an acquire may wait for first answers after its timeout.
     pub step: Moment,
+    /// Otherwise each client ends with its request, as that of the command does, and has no scouts.
+    pub has_lasting_clients: bool,
     pub expected: Expected,
     /// No failure starts after this time.
     pub faults_until: Moment,
@@ -156,6 +158,7 @@ impl Setup {
             drifts: false,
             is_resp2: false,
             step: 0,
+            has_lasting_clients: true,
             expected: Expected::Nothing,
             faults_until,
             acquires_until: faults_until + dice.between(SECOND, 3 * SECOND),

@@ -38,7 +38,7 @@ impl World {
         (1..self.network.next_id()).filter(own).collect()
     }
 
-    /// Starts a new connection of a process, for locks with these timeouts or for none.
+    /// Starts a new connection of a process, which is a shared one if it has timeouts.
     pub fn dial(&mut self, host: usize, timeouts: Option<HoldTimeouts>) -> usize {
         let (conn, line) = (self.network.next_id(), self.hosts[host].lines.len());
         let is_resp2 = match self.setup.echoes {
@@ -56,12 +56,9 @@ impl World {
         );
         let mut session = session.expect("the URL is valid").checked_at(self.dice.word() as u16);
         session.note_uptime(opened, self.hosts[host].clock.at(self.now).uptime);
-        if let Some(timeouts) = timeouts
-            && self.setup.shares[host]
-        {
+        if let Some(timeouts) = timeouts {
             let id = timeouts.announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), opened);
-            self.hosts[host].shared.push((timeouts, line));
         }
         let new = Line { session, conn, conns, retired: false, visit_due: false, ring_due: None };
         self.hosts[host].lines.push(Some(new));

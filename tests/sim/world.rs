@@ -253,6 +253,7 @@ impl World {
             Event::Ring { host, line, due, .. } => self.ring(host, line, due),
             Event::Act { actor, .. } => self.act(actor),
             Event::Cancel { actor, serial, .. } => self.cancel(actor, serial),
+            Event::Scout { host, scout, .. } => self.drive_scout(host, scout),
             Event::Tick => {}
             Event::Look => self.look(),
             Event::Mishap => self.mishap(),
@@ -272,6 +273,7 @@ impl Event {
         match self {
             Self::Visit { host, life, .. }
             | Self::Ring { host, life, .. }
+            | Self::Scout { host, life, .. }
             | Self::Act { host, life, .. }
             | Self::Cancel { host, life, .. } => Some((host, life)),
             _ => None,

@@ -24,6 +24,7 @@ mod list_cache;
 mod master_check;
 mod membership;
 mod request;
+mod scouts;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod session;
 mod sweeps;
@@ -42,6 +43,7 @@ pub use master_check::MasterCheck;
 pub(crate) use master_check::RefusingMaster;
 pub(crate) use membership::Membership;
 pub(crate) use request::{Ended, Request};
+pub use scouts::{Errand, Mission, Occasion, ReapListener, Scouts};
 pub(crate) use session::Session;
 pub use usage::{Comeback, HoldKind, Usage};
 pub(crate) use writer_signs::WriterSign;

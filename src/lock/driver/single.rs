@@ -47,7 +47,7 @@ impl LockCore {
     }
 
     /// Hands an acquire over to the keep-alive thread. Returns `false` if the lock was granted meanwhile.
-    fn leave_to_keep_alive(
+    pub(super) fn leave_to_keep_alive(
         self: &Arc<Self>,
         hold: HoldId,
         done: Option<AcquiredCallback>,

@@ -13,7 +13,8 @@ pub(crate) fn in_use_error() -> Error {
     Error::new(Status::Active, "this lock object is already in use; locks are not reentrant")
 }
 
-pub(crate) fn cancelled_error() -> Error {
+/// The error of an acquire that was cancelled.
+pub fn cancelled_error() -> Error {
     Error::new(Status::Cancelled, "the acquire was cancelled")
 }
 
@@ -44,4 +45,9 @@ pub(crate) fn pause_hint(may_be_fixed: bool) -> &'static str {
 pub(super) fn orphan_error() -> Error {
     let why = "a reservation from an earlier attempt was not removed in time";
     Error::new(Status::Server, format!("it is unclear whether the lock is held: {why}"))
+}
+
+/// Whether a request has ended by itself, and not by a fault of the server or of its arguments.
+pub(crate) fn is_giving_up(failure: &Error) -> bool {
+    matches!(failure.status(), Status::Locked | Status::Timeout | Status::Cancelled)
 }

@@ -35,9 +35,9 @@ mod time_limit;
 mod wait_status;
 
 pub use arrival::Arrival;
-pub use errors::pause_error;
+pub use errors::{cancelled_error, pause_error};
 pub(crate) use errors::{
-    cancelled_error, closed_error, in_use_error, lost_error, not_held_error, pause_hint,
+    closed_error, in_use_error, is_giving_up, lost_error, not_held_error, pause_hint,
 };
 pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now, PeriodRemoval};
 pub use join::Join;

@@ -169,7 +169,7 @@ impl WaitStatus {
         let holder =
             obstacle.as_deref().unwrap_or(if settings.is_gate { "somebody else" } else { holder });
         let (name, waited) = (settings.names.channel(), policy.elapsed(now).as_millis());
-        let subject = (!settings.is_of_semaphore).then(|| format!("lock {name:?}"));
+        let subject = settings.semaphore.is_none().then(|| format!("lock {name:?}"));
         if gives_up {
             let subject = subject.as_deref().unwrap_or("one");
             return Error::new(Status::Locked, format!("{holder} holds {subject}"));

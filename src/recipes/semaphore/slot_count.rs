@@ -65,7 +65,7 @@ pub(super) struct Counting {
     scope: Scope,
     /// Whether the count has a low priority on its connection, because many acquires may send one at once. `false` for the gate's
     /// holder, since the whole queue waits for its count.
-    pub(super) is_of_crowd: bool,
+    is_of_crowd: bool,
     mailbox: Option<Mailbox>,
     /// When the server has to have answered, and when it may be asked again after a refusal.
     answer_by: Option<Instant>,

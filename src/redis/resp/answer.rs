@@ -40,7 +40,7 @@ pub(crate) enum Answer {
     /// The server has executed ping `number`.
     Pinged(u32, Count),
     /// The server has executed a reader's ping to the writers. `other_readers` is an estimate of those that wait.
-    PingedWriters { number: u32, count: Count, other_readers: u32 },
+    PingedWriters { number: u32, count: Count, other_readers: u32, has_readers: bool },
     /// The server has refused, with this error, the script that publishes ping `number` and counts the members in one step.
     ExactRefused(u32, String),
     /// The script has published ping `number`, but its count cannot be trusted: this server's scripts are not atomic.

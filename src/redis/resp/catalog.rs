@@ -30,7 +30,10 @@ static FILES: &[(&str, &Script)] = &[
 pub static SCRIPTS: Lazy<Vec<(&str, &str)>> =
     Lazy::new(|| FILES.iter().map(|(name, script)| (*name, script.text)).collect());
 
-/// Finds a script by its text or its hash.
+/// Finds a script by its text or its hash, also in its form for a cluster.
 pub fn script_of(word: &[u8]) -> Option<(&'static str, &'static str)> {
-    FILES.iter().find(|(_, script)| script.is(word)).map(|(name, script)| (*name, script.text))
+    FILES
+        .iter()
+        .find(|(_, script)| script.is(word) || script.sharded().is(word))
+        .map(|(name, script)| (*name, script.text))
 }

@@ -134,7 +134,8 @@ end
 open = open .. table.concat(offers)
 save()
 for _, message in ipairs(messages) do call('PUBLISH', unpack(message)) end
--- In a full queue the served waiter's time is nearly up, so the newest one checks too. The last tickets may not have subscribed yet.
+-- In a full queue the served waiter's time is nearly up, and before 0.9.0 its check ends with it. So
+-- the newest one checks too. The last tickets may not have subscribed yet.
 for number = has_ordered and last or 0, math.max(head + 1, last - MOST_SKIPPED), -1 do
   if call('PUBLISH', stem .. ANY_SIZE .. format('%016x', number), 'check') > 0 then break end
 end

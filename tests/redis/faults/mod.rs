@@ -9,6 +9,7 @@ mod partition;
 mod paths;
 mod queue;
 mod reaping;
+mod scouts;
 mod stopped_members;
 mod stops;
 mod storm;

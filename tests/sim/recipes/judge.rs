@@ -99,6 +99,7 @@ impl Judge {
             }
             Kind::Places(places) => !(0..*places).any(|unit| is_free(&unit)),
             Kind::Set(locks) => !locks.iter().all(is_free),
+            Kind::Read(lock) => !is_free(lock),
         }
     }
 
@@ -109,7 +110,7 @@ impl Judge {
                 Kind::Semaphore { take, .. } => {
                     (*take > 1 || self.plan.is_resizable) && self.is_blocked(*other, now)
                 }
-                Kind::Places(_) => false,
+                Kind::Places(_) | Kind::Read(_) => false,
                 Kind::Set(_) => self.is_blocked(*other, now),
             }
         })
@@ -129,6 +130,7 @@ impl Judge {
             Kind::Places(1) => (vec![0], slots.is_empty()),
             Kind::Places(places) => (slots.to_vec(), matches!(slots, [slot] if *slot < places)),
             Kind::Set(locks) => (locks, slots.is_empty()),
+            Kind::Read(lock) => (Vec::new(), !self.holders.contains_key(&lock)),
         };
         if !is_right || self.holders.values().any(|other| self.is_other_size(thread, *other)) {
             self.violates(format!(

@@ -4,6 +4,7 @@
 //! that each refusal was true, and for how long permits stay with the dead.
 
 mod arrivals;
+mod frozen;
 mod judge;
 mod plan;
 mod threads;

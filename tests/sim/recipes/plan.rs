@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portalock::protocol::{Mode, Names};
+use portalock::protocol::{Mode, Mutant, Names};
 use portalock::simulation::{self, Refusals, plan_places, plan_semaphore, plan_set};
 use portalock::{LockOptions, Wait};
 
@@ -24,6 +24,8 @@ pub enum Kind {
     Places(u32),
     /// The numbers of its locks, in rising order.
     Set(Vec<u32>),
+    /// A read of the lock with this number. It takes no unit.
+    Read(u32),
 }
 
 #[derive(Clone, Debug)]
@@ -83,6 +85,12 @@ pub struct Plan {
     pub reconnects: bool,
     pub period: Moment,
     pub is_resp2: bool,
+    /// Whether the server is the node of a cluster that has all slots.
+    pub is_cluster: bool,
+    /// Without it, each lock of a set has a connection of its own.
+    pub shares: bool,
+    /// A fault of the scouts.
+    pub mutant: Option<Mutant>,
     pub engine: Engine,
 }
 
@@ -100,6 +108,9 @@ impl Plan {
             reconnects: false,
             period: 0,
             is_resp2: false,
+            is_cluster: false,
+            shares: true,
+            mutant: None,
             engine: Engine::Rust,
         }
     }
@@ -165,7 +176,10 @@ impl Plan {
 
     /// Makes the library's recipe for a thread.
     pub fn recipe(&self, kind: &Kind, refusals: Arc<Refusals>) -> simulation::Plan {
-        let (names, mut options) = (Names::new(NAME).unwrap(), LockOptions::new());
+        let names_of = if self.is_cluster { Names::in_one_slot } else { Names::new };
+        let names = names_of(NAME).unwrap();
+        let lock = |number, mode| (names_of(&format!("{NAME}-{number}")).unwrap(), mode);
+        let mut options = LockOptions::new();
         options.session_timeout(span(SESSION)).unwrap().reconnect(self.reconnects);
         options.hold_at_least(span(self.period)).unwrap().linger(self.seed % 4 < 2);
         match kind {
@@ -175,10 +189,9 @@ impl Plan {
             }
             Kind::Places(places) => plan_places(NAME, names, *places, options, refusals).unwrap(),
             Kind::Set(locks) => {
-                let lock =
-                    |number| (Names::new(&format!("{NAME}-{number}")).unwrap(), Mode::Exclusive);
-                plan_set(locks.iter().map(lock).collect(), options)
+                plan_set(locks.iter().map(|one| lock(one, Mode::Exclusive)).collect(), options)
             }
+            Kind::Read(number) => plan_set(vec![lock(number, Mode::Shared)], options),
         }
     }
 }

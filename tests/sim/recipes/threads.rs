@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use portalock::protocol::Mode;
 use portalock::simulation::{
-    Action, Blueprint, ConnectionId, HoldId, HoldStatus, Inquiry, Job, Limit, Machine, Parts,
-    Recipe, Release, Settings, WaitStatus, mode_of, pause_error,
+    Action, Blueprint, ConnectionId, Errand, HoldId, HoldStatus, Inquiry, Job, Limit, Machine,
+    Occasion, Parts, Recipe, Release, Settings, WaitStatus, cancelled_error, mode_of, pause_error,
 };
 use portalock::{Error, Loss, Result, Wait};
 
@@ -26,6 +26,14 @@ pub struct Part {
     pub has_joined: bool,
     mode: Mode,
     acquire: Option<Job>,
+}
+
+impl Part {
+    fn new(thread: usize, settings: Settings, mode: Mode) -> Self {
+        let machine = Machine::new(settings);
+        let status = HoldStatus::default();
+        Self { thread, machine, status, was_met: false, has_joined: false, mode, acquire: None }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -82,6 +90,31 @@ impl Thread {
 }
 
 impl World {
+    fn begin_acquire(&mut self, part: usize, wait: Wait) -> Result<Job> {
+        self.owners.push(part);
+        let hold = HoldId(self.owners.len() as u64);
+        let mode = self.parts[part].mode;
+        let arrival = self.arrival();
+        let random = self.dice.word();
+        self.change(part, |machine, now| {
+            machine.acquire(hold, mode, wait, arrival, random, now.instant)
+        })?;
+        Ok(Job::Acquire(hold))
+    }
+
+    /// Does what the keep-alive thread of a process does for its scouts.
+    pub fn drive_scouts(&mut self, host: usize) {
+        for (part, job) in std::mem::take(&mut self.hosts[host].running_scouts) {
+            let Progress::Ended(outcome) = self.drive(part, job) else {
+                self.hosts[host].running_scouts.push((part, job));
+                continue;
+            };
+            assert!(outcome.is_err(), "a scout has got the lock");
+            let mission = self.parts[part].machine.settings().mission.as_ref().unwrap();
+            self.hosts[host].scouts.note_end(mission);
+        }
+    }
+
     /// Lets a thread do what is due.
     pub fn act(&mut self, thread: usize) {
         let (now, own) = (self.now, &self.threads[thread]);
@@ -132,7 +165,7 @@ impl Composite<'_> {
         let limit = match self.world.threads[thread].doing {
             Doing::Acquiring(_) if self.world.threads[thread].cancelled_at <= now => {
                 self.world.judge.vanished(thread);
-                recipe.reset(self);
+                recipe.fail(self, &cancelled_error());
                 return self.rest(&role);
             }
             Doing::Acquiring(limit) => limit,
@@ -167,7 +200,7 @@ impl Composite<'_> {
             Err(error) => {
                 self.world.trace(|| format!("thread {thread} fails: {error}"));
                 self.world.judge.failed(thread, &error, now);
-                recipe.reset(self);
+                recipe.fail(self, &error);
                 self.rest(&role)
             }
         }
@@ -197,21 +230,17 @@ impl Composite<'_> {
         self.world.threads[self.thread].parts.get(&part).copied()
     }
 
+    fn settings(&self, part: usize) -> (Settings, Mode) {
+        let (names, options) = (self.world.threads[self.thread].blueprint)(part).unwrap();
+        (Settings::new(Arc::new(names), &options, span(2 * SESSION)), mode_of(&options))
+    }
+
     fn build(&mut self, part: usize) -> usize {
-        let (thread, World { threads, parts, .. }) = (self.thread, &mut *self.world);
-        let (names, options) = (threads[thread].blueprint)(part).unwrap();
-        let machine = Machine::new(Settings::new(Arc::new(names), &options, span(2 * SESSION)));
-        threads[thread].parts.insert(part, parts.len());
-        parts.push(Part {
-            thread,
-            machine,
-            status: HoldStatus::default(),
-            was_met: false,
-            has_joined: false,
-            mode: mode_of(&options),
-            acquire: None,
-        });
-        parts.len() - 1
+        let (settings, mode) = self.settings(part);
+        let number = self.world.parts.len();
+        self.world.threads[self.thread].parts.insert(part, number);
+        self.world.parts.push(Part::new(self.thread, settings, mode));
+        number
     }
 }
 
@@ -235,19 +264,11 @@ impl Parts for Composite<'_> {
 
     fn acquire(&mut self, part: usize, wait: Wait) -> Result<bool> {
         let part = self.built(part).unwrap_or_else(|| self.build(part));
-        let Part { machine, mode, acquire, .. } = &mut self.world.parts[part];
-        let job = match (acquire.take(), *mode) {
-            (Some(job), _) => job,
-            _ if machine.is_held() || machine.loss().is_some() => return Ok(machine.is_held()),
-            (None, mode) => {
-                self.world.owners.push(part);
-                let (hold, arrival, random) =
-                    (HoldId(self.world.owners.len() as u64), self.world.arrival(), self.random());
-                self.world.change(part, |machine, now| {
-                    machine.acquire(hold, mode, wait, arrival, random, now.instant)
-                })?;
-                Job::Acquire(hold)
-            }
+        let Part { machine, acquire, .. } = &mut self.world.parts[part];
+        let job = match acquire.take() {
+            Some(job) => job,
+            None if machine.is_held() || machine.loss().is_some() => return Ok(machine.is_held()),
+            None => self.world.begin_acquire(part, wait)?,
         };
         match self.world.drive(part, job) {
             Progress::Ended(outcome) => outcome.map(|()| true),
@@ -317,6 +338,31 @@ impl Parts for Composite<'_> {
                 session.inquire(inquiry, now);
             }
         });
+    }
+
+    fn errand(&self, part: usize) -> Option<Errand> {
+        let (settings, mode) = self.settings(part);
+        Some(settings.errand(mode))
+    }
+
+    fn take_errands(&mut self, failure: &Error) -> Vec<Errand> {
+        let World { threads, parts, .. } = &mut *self.world;
+        let built = threads[self.thread].parts.values();
+        built.filter_map(|part| parts[*part].machine.take_errand(failure)).collect()
+    }
+
+    fn send_scouts(&mut self, errands: Vec<Errand>, occasion: Occasion) {
+        let host = self.world.plan.roles[self.thread].host;
+        let now = self.now();
+        for mission in self.world.hosts[host].scouts.ask(errands, occasion, now) {
+            let mode = mission.errand.mode;
+            let mut settings = Settings::of_scout(Arc::new(mission), span(2 * SESSION));
+            settings.mutant = self.world.plan.mutant;
+            let part = self.world.parts.len();
+            self.world.parts.push(Part::new(self.thread, settings, mode));
+            let job = self.world.begin_acquire(part, Wait::Forever).unwrap();
+            self.world.hosts[host].running_scouts.push((part, job));
+        }
     }
 
     /// All clients have the same times here.

@@ -47,12 +47,6 @@ struct Inner {
     granted: Vec<(Arc<LockCore>, HoldId)>,
 }
 
-impl Inner {
-    fn restart(&mut self) {
-        self.recipe.reset(&mut self.parts);
-    }
-}
-
 enum State {
     Idle,
     Acquiring(Limit),
@@ -108,7 +102,8 @@ impl Composite {
             Ok(())
         })?;
         report();
-        inner.restart();
+        let Inner { recipe, parts, .. } = &mut *inner;
+        recipe.reset(parts);
         self.look(&mut inner);
         Ok(hold)
     }
@@ -157,7 +152,7 @@ impl Composite {
     /// Gives up all parts, and ends the acquire with this error.
     fn fail(&self, inner: &mut Inner, error: Error) {
         self.alarm.end();
-        inner.restart();
+        inner.recipe.fail(&mut inner.parts, &error);
         inner.state = State::Idle;
         self.handle.acquired(Err(error));
     }

@@ -1,0 +1,180 @@
+//! Requests that give up too soon to reap leave that to a scout of their client.
+
+use std::time::Instant;
+
+use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Status, Wait};
+
+use crate::support::cut_off::side_by_side;
+use crate::support::proxy::Proxy;
+use crate::support::worker::Worker;
+use crate::support::{Server, wait_until};
+use crate::{LONG, PASSED, client, lock, ms, sharing_client, wait};
+
+fn scouts_at(server: &Server, name: &str) -> u64 {
+    server.members(&format!("{name}-{:032x}", 1_u128 << 64 | 6 << 56))
+}
+
+fn stopped_holder(server: &Server, name: &str, options: &[&str]) -> Worker {
+    let mut holder = Worker::spawn_with(&server.url(), name, options);
+    holder.expect("x", "got x");
+    holder.stop();
+    holder
+}
+
+/// Cancels an acquire long before it could look for silent members. Tells whether it was granted.
+fn ask_briefly(lock: &Lock) -> bool {
+    let (sender, result) = std::sync::mpsc::channel();
+    let report = Box::new(move |result: &portalock::Result<()>| _ = sender.send(result.is_ok()));
+    lock.start_acquire(None, Wait::Forever, Some(report)).unwrap();
+    let result = result.recv_timeout(ms(20)).or_else(|_| {
+        lock.cancel();
+        result.recv_timeout(LONG)
+    });
+    result.unwrap()
+}
+
+fn await_scout(server: &Server, lock: &Lock) {
+    assert!(wait_until(LONG, || !ask_briefly(lock) && scouts_at(server, lock.name()) == 1));
+}
+
+#[test]
+fn brief_requests_get_past_a_stalled_holder_after_its_time() {
+    side_by_side(&["lock", "shared", "set", "semaphore"], |recipe, name| {
+        let server = Server::start();
+        let make = |url: &str| match recipe {
+            "lock" => lock(&client(url), name),
+            "shared" => lock(&sharing_client(url), name),
+            "set" => {
+                let parts = [(name, Mode::Exclusive), ("other", Mode::Exclusive)];
+                client(url).lock_set(parts, LockOptions::new()).unwrap()
+            }
+            _ => client(url).semaphore(name, 1, LockOptions::new()).unwrap(),
+        };
+        let proxy = Proxy::before(server.port());
+        let holder = make(&proxy.url());
+        holder.acquire(Wait::Forever).unwrap();
+        proxy.hold();
+        let stalled_at = Instant::now();
+        let rival = make(&server.url());
+        assert!(wait_until(LONG * 2, || ask_briefly(&rival)));
+        assert!(!holder.is_held());
+        assert!(stalled_at.elapsed() >= PASSED.start);
+    });
+}
+
+#[test]
+fn one_brief_request_reaps_nobody() {
+    let server = Server::start();
+    let mut holder = stopped_holder(&server, "jobs", &["unavailable_ms=100"]);
+    let mut options = LockOptions::new();
+    options.unavailable_timeout(ms(1_000)).unwrap();
+    let rival = client(&server.url()).lock("jobs", options).unwrap();
+    assert!(!ask_briefly(&rival));
+    assert!(!wait_until(ms(2_000), || scouts_at(&server, "jobs") > 0));
+    holder.cont();
+    holder.expect("r", "released");
+}
+
+#[test]
+fn a_scout_is_not_listed_and_holds_nobody_up() {
+    let server = Server::start();
+    let mut holder = stopped_holder(&server, "jobs", &["session_ms=300000"]);
+    let proxy = Proxy::before(server.port());
+    let scouting = client(&proxy.url());
+    let rival = lock(&scouting, "jobs");
+    await_scout(&server, &rival);
+    scouting.flush(LONG).unwrap();
+    assert!(wait_until(LONG, || server.members("jobs") == 1));
+    // The scout now stalls too, and so stays.
+    proxy.hold();
+    holder.cont();
+    let other = client(&server.url());
+    assert_eq!(other.holders("jobs", LONG).unwrap().len(), 1);
+    holder.expect("r", "released");
+    assert!(wait_until(LONG, || other.list("*", LONG).unwrap().is_empty()));
+    lock(&other, "jobs").try_acquire().unwrap();
+    scouting.flush(LONG).unwrap();
+    drop(rival);
+    drop(scouting);
+    assert_eq!(scouts_at(&server, "jobs"), 1);
+}
+
+#[test]
+fn a_request_that_waits_through_the_reap_of_a_scout_is_told() {
+    let server = Server::start();
+    let _holder = stopped_holder(&server, "jobs", &[]);
+    let client = sharing_client(&server.url());
+    client.event_descriptor().unwrap();
+    let brief = lock(&client, "jobs");
+    await_scout(&server, &brief);
+    let patient = lock(&client, "jobs");
+    patient.set_tag(7);
+    patient.start_acquire(None, Wait::Forever, None).unwrap();
+    assert!(wait_until(LONG, || !ask_briefly(&brief) && patient.is_held()));
+    let mut events = std::iter::from_fn(|| client.next_event(Some(LONG)).unwrap());
+    assert!(events.any(|event| event.tag == 7 && matches!(event.kind, EventKind::Reaped(_))));
+}
+
+#[test]
+fn a_scout_allows_the_longest_unavailable_timeout_of_the_requests() {
+    let server = Server::start();
+    let mut holder = stopped_holder(&server, "jobs", &["unavailable_ms=100"]);
+    let client = client(&server.url());
+    let [lenient, strict] = [300_000, 2_000].map(|time| {
+        let mut options = LockOptions::new();
+        options.unavailable_timeout(ms(time)).unwrap();
+        client.lock("jobs", options).unwrap()
+    });
+    await_scout(&server, &lenient);
+    assert!(!wait_until(ms(4_000), || ask_briefly(&strict) || ask_briefly(&lenient)));
+    holder.cont();
+    holder.expect("r", "released");
+}
+
+#[test]
+fn requests_that_get_their_answers_open_no_further_connection() {
+    let server = Server::start();
+    let holder = lock(&client(&server.url()), "jobs");
+    holder.try_acquire().unwrap();
+    let proxy = Proxy::before(server.port());
+    let rival = lock(&sharing_client(&proxy.url()), "jobs");
+    for _ in 0..20 {
+        assert_eq!(rival.try_acquire().unwrap_err().status(), Status::Locked);
+    }
+    assert_eq!(proxy.connections(), server.connections_per_member());
+}
+
+#[test]
+fn the_scouts_of_many_names_share_a_connection_that_ends_without_a_pool() {
+    let server = Server::start();
+    let names = ["a", "b", "c"];
+    let mut holders = names.map(|name| stopped_holder(&server, name, &["session_ms=300000"]));
+    let mut options = ClientOptions::new();
+    options.pool_size(0).unwrap();
+    let client = Client::new(&server.url(), options).unwrap();
+    let subscribers =
+        || server.run::<String>(&["CLIENT", "LIST", "TYPE", "pubsub"]).lines().count();
+    for name in names {
+        await_scout(&server, &lock(&client, name));
+    }
+    assert!(wait_until(LONG, || subscribers() == names.len() + 1));
+    holders.iter_mut().for_each(Worker::kill);
+    assert!(wait_until(LONG, || server.client_names().iter().all(String::is_empty)));
+}
+
+#[test]
+fn a_timeout_behind_a_holder_that_has_stalled_names_the_silence() {
+    let server = Server::start();
+    let mut holder = Worker::spawn_with(&server.url(), "jobs", &["session_ms=300000"]);
+    holder.expect("x", "got x");
+    let rival = lock(&client(&server.url()), "jobs");
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| rival.acquire(wait(5_000)));
+        server.await_waiters("jobs", 1);
+        server.await_answers("jobs");
+        holder.stop();
+        let error = waiting.join().unwrap().unwrap_err();
+        assert_eq!(error.status(), Status::Timeout);
+        assert!(error.message().contains("not answer"), "{error}");
+    });
+}
