@@ -47,8 +47,8 @@ pub use base::backoff::Backoff;
 pub use doctor::TimeLimit;
 pub use doctor::{Finding, Severity};
 pub use observe::{
-    Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Member, Outlook, Pause, Period,
-    Permits, Reaped, Silence, UnknownSubscribers, View,
+    Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Master, Member, Outlook, Pause,
+    Period, Permits, Reaped, ReapedConnection, Silence, UnknownSubscribers, View,
 };
 #[doc(inline)]
 pub use protocol::shape::MAX_PERMITS;

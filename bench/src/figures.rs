@@ -11,6 +11,7 @@ mod idle;
 mod languages;
 mod overload;
 mod pairs;
+mod reaper;
 mod recipes;
 mod server;
 mod services;
@@ -33,7 +34,7 @@ fn all_locks() -> impl Iterator<Item = &'static str> {
 
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 14] = [
+pub const SECTIONS: [(&str, Steps); 15] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
     ("baseline", &[Bench::baseline]),
@@ -45,6 +46,7 @@ pub const SECTIONS: [(&str, Steps); 14] = [
     ("distance", &[Bench::distance]),
     ("crowds", &[Bench::rushes, Bench::readers]),
     ("recipes", &[Bench::free_permit, Bench::busy_permits, Bench::watchers, Bench::list]),
+    ("reaper", &[Bench::reaper]),
     ("services", &[Bench::semaphores_under_demand, Bench::service]),
     ("server", &[Bench::commands_of_pairs, Bench::costs_of_hand_overs]),
     ("uses", &[Bench::uses_at_rest, Bench::uses_at_work]),

@@ -15,7 +15,7 @@ use crate::base::options::ClientOptions;
 use crate::base::pruning::push_weak;
 use crate::redis::resp::Login;
 use crate::redis::transport::Tls;
-use crate::routing::{LoginFile, Target, TimesFile};
+use crate::routing::{LoginFile, SentinelPasswordFile, Target, TimesFile};
 use crate::runtime::spawn;
 
 /// The time between two readings of the files.
@@ -28,6 +28,7 @@ pub(crate) struct Credentials {
     target: Arc<Target>,
     connections: Mutex<Vec<Weak<Connection>>>,
     has_login_file: bool,
+    sentinels_file: Option<SentinelPasswordFile>,
     has_tls_files: bool,
     /// Whether the client has made a lock with `reconnect`. The times in the URL matter to no other lock.
     has_reconnect: AtomicBool,
@@ -60,11 +61,13 @@ impl Credentials {
     pub(super) fn start(connector: &Connector, options: &ClientOptions) -> Result<Arc<Self>> {
         let target = &connector.target;
         let file = LoginFile::open(target, options)?;
+        let sentinels_file = SentinelPasswordFile::open(target, options)?;
         let times = TimesFile::open(target, options);
         let credentials = Arc::new(Self {
             target: target.clone(),
             connections: Mutex::default(),
-            has_login_file: file.is_some(),
+            has_login_file: file.is_some() || sentinels_file.is_some(),
+            sentinels_file,
             has_tls_files: target.tls().is_some_and(Tls::has_files),
             has_reconnect: AtomicBool::new(false),
             patience: options.connect_timeout,
@@ -170,7 +173,7 @@ impl Credentials {
         mut times: Option<TimesFile>,
         connector: &Connector,
     ) {
-        let mut logged = [None, None];
+        let mut logged = [None, None, None];
         while let Some(number) = self.next_reading() {
             if let Some(times) = &mut times
                 && self.has_reconnect.load(Ordering::Relaxed)
@@ -179,6 +182,7 @@ impl Credentials {
             }
             let errors = [
                 self.target.tls().and_then(|tls| tls.reload().err()),
+                self.sentinels_file.as_ref().and_then(|file| file.read_again().err()),
                 file.as_mut().and_then(|file| self.read_login(file, connector).err()),
             ];
             for error in errors.iter().filter(|error| !logged.contains(error)).flatten() {

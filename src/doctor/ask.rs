@@ -28,6 +28,9 @@ pub(super) const SETTINGS: [&str; 12] = [
 ];
 /// A client id that no connection has, so that `CLIENT KILL` can be tried without harm.
 const NO_CLIENT: &str = "9223372036854775807";
+/// A script that declares that it writes nothing. Unlike a plain script, it is answered during
+/// `CLIENT PAUSE WRITE`. Not every server knows the declaration.
+const READING_SCRIPT: &str = "#!lua flags=no-writes\nreturn 1";
 
 /// Asks one server everything that the doctor judges.
 ///
@@ -50,10 +53,20 @@ pub(crate) fn ask(
     {
         seen.is_only_node = is_only_node(connection)?;
     }
+    if !names.is_routed() && seen.hello.get("mode").is_some_and(|mode| mode == "standalone") {
+        seen.may_hide_shards = refuses_two_slots(connection)?;
+    }
     seen.role_needs = role_needs(connection)?;
     seen.no_writes = no_writes(connection, names)?;
     seen.rights = rights(connection, user, names, has_users(&seen.info))?;
     Ok(seen)
+}
+
+/// Tries a script with keys in the first and the last hash slot. The documented ACL rule allows both.
+fn refuses_two_slots(connection: &mut BlockingConnection) -> Result<bool> {
+    let [first, last] = [0, 16_383].map(|slot| Names::master_key(Some(slot)));
+    let reply = question(connection, &["EVAL", READING_SCRIPT, "2", &first, &last])?;
+    Ok(reply.reason() == Some(Reason::CrossSlot))
 }
 
 fn is_only_node(connection: &mut BlockingConnection) -> Result<bool> {
@@ -213,12 +226,20 @@ impl TestCommands<'_> {
             Right::Unsubscribe => vec![dialect("UNSUBSCRIBE", "SUNSUBSCRIBE"), channel],
             Right::List => vec!["CLIENT", "LIST", "TYPE", "pubsub"],
             Right::Kill => vec!["CLIENT", "KILL", "ID", NO_CLIENT, "TYPE", "pubsub"],
-            Right::Script => vec!["EVAL", "return 1", "0"],
+            Right::Script => self.script("return 1"),
             Right::Token => vec!["INCR", &self.fence],
             Right::Line => vec!["EXPIRE", &self.tickets, "86400"],
             Right::Guard => vec!["PERSIST", &self.fence],
             Right::Slots => vec!["CLUSTER", "SLOTS"],
             Right::State => vec!["CLUSTER", "INFO"],
+        }
+    }
+
+    fn script(&self, text: &'static str) -> Vec<&str> {
+        if self.names.is_routed() {
+            vec!["EVAL", text, "1", &self.tickets]
+        } else {
+            vec!["EVAL", text, "0"]
         }
     }
 
@@ -266,7 +287,7 @@ fn rights(
         let Some(harmless) = words.harmless(*right) else { continue };
         match (*right, &*standing) {
             // A server can allow `EVAL` and still have its scripts turned off, so run one even after a dry run.
-            (Right::Script, Permission::Given) if runs_reading_script(connection)? => {}
+            (Right::Script, Permission::Given) if runs_reading_script(connection, &words)? => {}
             (Right::Script, Permission::Given | Permission::Unknown) => {
                 *standing = Permission::of_script(&question(connection, &harmless)?);
             }
@@ -286,10 +307,9 @@ fn rights(
     Ok(found)
 }
 
-/// Whether the server runs a script that declares that it writes nothing. Unlike a plain script, such a one is answered during
-/// `CLIENT PAUSE WRITE`. A refusal proves nothing, because not every server knows the declaration.
-fn runs_reading_script(connection: &mut BlockingConnection) -> Result<bool> {
-    let reply = question(connection, &["EVAL", "#!lua flags=no-writes\nreturn 1", "0"])?;
+/// A refusal proves nothing, because the server may not know the script's declaration.
+fn runs_reading_script(connection: &mut BlockingConnection, words: &TestCommands) -> Result<bool> {
+    let reply = question(connection, &words.script(READING_SCRIPT))?;
     Ok(matches!(reply, Reply::Number(1)))
 }
 

@@ -16,6 +16,7 @@ const MIN_FREE: u64 = 8;
 pub(super) fn judge(seen: &ServerInfo) -> Vec<Finding> {
     let mut found = vec![server(seen), protocol(seen), role(seen), mode(seen)];
     found.extend(hidden_role(seen));
+    found.extend(seen.may_hide_shards.then(of_hidden_shards));
     found.extend(common(seen));
     found
 }
@@ -52,6 +53,17 @@ fn common(seen: &ServerInfo) -> Vec<Finding> {
     }
     found.extend(Policy::of(&seen.config, &seen.memory).map(Policy::judge));
     found
+}
+
+/// This is only a warning, because a service with one shard may answer in the same way.
+fn of_hidden_shards() -> Finding {
+    Finding::warning(
+        "shards",
+        "the server calls itself standalone, but answers CROSSSLOT",
+        "if it has several shards, a reader can hold a lock beside a writer",
+        "add sharding_proxy=yes and a prefix with a hash tag, such as prefix={locks}, to the URL of \
+         all clients at once",
+    )
 }
 
 fn no_writes(words: &str) -> Finding {

@@ -157,7 +157,7 @@ fn missing_rules(
 ) -> Result<String> {
     let keys = [
         (HOLD, names.reservation_key(Mode::Exclusive).to_string(), rule::HOLD_KEY),
-        (MASTER, Names::master_key(names.slot()), rule::MASTER_KEY),
+        (MASTER, Names::master_key(names.slot_of_keys()), rule::MASTER_KEY),
         (FENCE, names.fence_key().to_string(), rule::KEY),
     ];
     let key_of = |word: &str| keys.iter().find(|(its, ..)| *its == word);

@@ -170,7 +170,11 @@ impl Right {
                 return Some(Finding::unclear(rule, found, why, fix));
             }
             Permission::NoCommand => {
-                ("this user may not run the command".to_owned(), format!("ACL SETUSER … {rule}"))
+                let mut fix = format!("ACL SETUSER … {rule}");
+                if matches!(self, Self::List | Self::Kill) {
+                    fix += &format!(" ({})", rule::OR_REAP_ALL);
+                }
+                ("this user may not run the command".to_owned(), fix)
             }
             Permission::NoName => (
                 "this user may run the command, but not with the names of this lock".to_owned(),

@@ -21,6 +21,8 @@ pub(super) struct ServerInfo {
     pub(super) no_writes: Option<String>,
     /// For a node of a cluster: whether all clients use this one node, because the URL pins it or there is no other master.
     pub(super) is_only_node: bool,
+    /// Whether the server may have shards that the URL does not allow for.
+    pub(super) may_hide_shards: bool,
     /// The ACL rule that the user lacks to learn whether the server is a master. `None` if the library can learn that.
     pub(super) role_needs: Option<&'static str>,
     /// Each right, and whether the user has it.
@@ -37,6 +39,7 @@ impl ServerInfo {
             trips: Vec::new(),
             no_writes: None,
             is_only_node: false,
+            may_hide_shards: false,
             role_needs: None,
             rights: Vec::new(),
         }

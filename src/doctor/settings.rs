@@ -90,7 +90,8 @@ fn memory(config: &Map) -> Option<Finding> {
 fn keepalive(config: &Map) -> Option<Finding> {
     const NAME: &str = "tcp-keepalive";
     let seconds = number(config, NAME)?;
-    let why = "a host that vanishes keeps its lock for twice this time if the lock has no waiter";
+    let why =
+        "a host that vanishes keeps its lock for at least twice this time if nobody disconnects it";
     let fix = "CONFIG SET tcp-keepalive 60";
     Some(match seconds {
         0 => Finding::warning(NAME, "0: never", why, fix),

@@ -48,7 +48,7 @@ fn await_within<T>(outcome: &Oneshot<T>, limit: &TimeLimit) -> Option<T> {
     outcome.wait_for(Duration::ZERO)
 }
 
-/// Lets two lock objects compete for the lock. Both are writers without fencing, so the user needs no permission for any key.
+/// Lets two lock objects compete for the lock. Both are without fencing, so the user needs no permission for any key.
 fn run(client: &Client, name: &str, limit: &TimeLimit) -> Result<Finding> {
     let mut options = LockOptions::new();
     options.label("portalock doctor")?;
@@ -63,6 +63,12 @@ fn run(client: &Client, name: &str, limit: &TimeLimit) -> Result<Finding> {
         Err(error) if error.status() == Status::Locked => {}
         Err(error) => return Err(error),
         Ok(()) => return holder.verify(left()).map(|()| of_two_holders()),
+    }
+    match waiter.try_acquire_shared() {
+        // The checks of the rights report what a reader lacks.
+        Err(error) if matches!(error.status(), Status::Locked | Status::Denied) => _ = left(),
+        Err(error) => return Err(error),
+        Ok(()) => return holder.verify(left()).map(|()| of_reader_beside_writer()),
     }
     let (done, granted) = Oneshot::with_sender();
     let mut done = Some(done);
@@ -109,6 +115,15 @@ fn of_two_holders() -> Finding {
         "two connections held the same lock",
         "the address leads to several servers, so locks do not exclude each other",
         "use the address of one master, or a Sentinel or cluster URL",
+    )
+}
+
+fn of_reader_beside_writer() -> Finding {
+    Finding::danger(
+        NAME,
+        "a reader held the lock beside a writer",
+        "the address leads to several shards or servers, so locks do not exclude each other",
+        "if the service has shards, add sharding_proxy=yes and prefix={locks} to the URL",
     )
 }
 

@@ -84,6 +84,8 @@ pub(super) struct Answers {
     pub(super) delivered_at: Option<Instant>,
     /// The ids of those connections that the caller asked about and that were not on the lock channel at the ping.
     pub(super) absent: Vec<u128>,
+    /// Whether a message of the observer itself has come back, if it has sent one with the ping.
+    pub(super) is_echoed: bool,
     entries: Vec<Entry>,
     /// Why the server could not list the entries.
     unlisted: Option<Box<Error>>,

@@ -11,7 +11,7 @@ use crate::base::error::Result;
 use crate::base::random::unique_id;
 use crate::connection::Via;
 use crate::protocol::{Name, Names};
-use crate::redis::resp::{Answer, Commands, Frame, Reason, Reply};
+use crate::redis::resp::{Answer, Commands, Frame, Lacks, Reason, Reply, rule};
 use crate::redis::server::BlockingConnection;
 
 /// The most locks whose commands are sent in one batch, before any reply is read. A larger batch would fill the socket buffers
@@ -112,6 +112,28 @@ impl<'a> Observer<'a> {
         self.answer(|answer| if let Answer::Followed(all) = answer { Some(all) } else { None })
     }
 
+    /// Publishes to an unused channel, to learn whether this user may use the lock's channels.
+    /// [`is_allowed`](Self::is_allowed) returns the reply.
+    pub(super) fn ask_if_allowed(&mut self, names: &Names) {
+        self.send(names, |commands| commands.publish_as_question(names.token_channel(0), ""));
+    }
+
+    pub(super) fn is_allowed(&mut self) -> Result<bool> {
+        Ok(self.reply()?.reason() != Some(Reason::Forbidden(Lacks::Name)))
+    }
+
+    /// Waits for the reply to `count_as_question`. A refusal counts as 0.
+    pub(super) fn count(&mut self) -> Result<u64> {
+        let mut counts = self.reply()?.pairs().into_iter();
+        Ok(counts.find_map(|(_, count)| count.text()?.parse().ok()).unwrap_or(0))
+    }
+
+    /// Tries `CLIENT KILL` with an id that no connection has.
+    pub(super) fn check_right_to_kill(&mut self) -> Result<()> {
+        self.ask(&["CLIENT", "KILL", "ID", &i64::MAX.to_string()]);
+        accepted(self.reply()?, rule::KILL).map(drop)
+    }
+
     pub(super) fn reply(&mut self) -> Result<Reply> {
         self.answer(|answer| if let Answer::Reply(reply) = answer { Some(reply) } else { None })
     }
@@ -155,7 +177,7 @@ impl<'a> Observer<'a> {
     }
 
     pub(super) fn ping(&mut self, names: &Names, reach: Reach) -> u32 {
-        self.with_pings(|pings| pings.ping(names, reach, Vec::new()))
+        self.with_pings(|pings| pings.ping(names, reach, None))
     }
 
     pub(super) fn close(&mut self, ping: u32) -> Answers {

@@ -30,6 +30,22 @@ pub(super) fn lock_channels(
     in_cluster: bool,
     exact: Option<Names>,
 ) -> Result<Catalog> {
+    let subscribed = subscribed_channels(observer, in_cluster)?;
+    let mut catalog = reserved_channels(observer)?;
+    if catalog.is_truncated
+        && let Some(plain) = exact
+    {
+        look_up(observer, &plain, &mut catalog)?;
+    }
+    catalog.channels.extend(subscribed);
+    Ok(catalog)
+}
+
+/// The channels of the locks that have members, or waiters in the line.
+pub(super) fn subscribed_channels(
+    observer: &mut Observer,
+    in_cluster: bool,
+) -> Result<BTreeSet<String>> {
     let (command, rule) = if in_cluster {
         ("SHARDCHANNELS", "+pubsub|shardchannels")
     } else {
@@ -50,14 +66,7 @@ pub(super) fn lock_channels(
     let subscribed =
         list.iter().flat_map(|list| client_list::lines(list)).filter(|one| one.is_subscribed);
     let foreign = subscribed.filter_map(|one| channel_of_member(one.name));
-    let mut catalog = reserved_channels(observer)?;
-    if catalog.is_truncated
-        && let Some(plain) = exact
-    {
-        look_up(observer, &plain, &mut catalog)?;
-    }
-    catalog.channels.extend(own.chain(foreign).map(str::to_owned));
-    Ok(catalog)
+    Ok(own.chain(foreign).map(str::to_owned).collect())
 }
 
 /// Checks directly whether the keys of one name exist, and those of all inner locks that it can have. This completes a search

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::answers::Answers;
-use super::ask::{Observer, accepted};
+use super::ask::Observer;
 use super::eviction::{ANSWER_WITHIN, Evicted, Eviction};
 use super::find::{Found, inner_locks};
 use super::holders::{pings_of, snapshot_of};
@@ -17,7 +17,6 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names};
-use crate::redis::resp::rule;
 
 impl Client {
     /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason `Evicted`, and has its grace
@@ -41,10 +40,8 @@ impl Client {
     pub fn evict(&self, name: &str, timeout: Duration) -> Result<Evicted> {
         let (names, timeout) = (self.names_of(name)?, timeout.min(MAX_SPAN));
         let evicted = self.observe_once(&names, timeout, |observer| {
-            // Try `CLIENT KILL` with an id that no connection has. So a user without that right gets an error before any holder
-            // is disturbed.
-            observer.ask(&["CLIENT", "KILL", "ID", &i64::MAX.to_string()]);
-            accepted(observer.reply()?, rule::KILL)?;
+            // A user without the right has to get the error before any holder is disturbed.
+            observer.check_right_to_kill()?;
             let plan = self.plan_eviction(observer, &names)?;
             let mut evicted = Evicted::default();
             if plan.may_be_held {

@@ -16,12 +16,8 @@ use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::glob;
 use crate::base::options::{MAX_SPAN, check_length};
-use crate::base::random::unique_id;
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names, State};
-use crate::redis::resp::{Lacks, Reason};
-use crate::redis::server::BlockingConnection;
-use crate::routing;
 
 /// How long members have to answer the second and last ping.
 const LAST_CHANCE: Duration = Duration::from_secs(1);
@@ -193,27 +189,13 @@ impl Client {
         }
         check_length("the pattern", pattern)?;
         let timeout = timeout.min(MAX_SPAN);
-        let list = |connection: &mut BlockingConnection| {
-            self.list_at(&mut Observer::new(connection, unique_id()), pattern, timeout, with_pauses)
-        };
-        if self.target().cluster().is_none() {
-            return self.query(timeout, list);
-        }
+        let list = |observer: &mut Observer| self.list_at(observer, pattern, timeout, with_pauses);
         let mut all = Listing::default();
-        for node in &self.target().cluster_layout(&self.cancellation)?.members {
-            if let routing::Role::Master(_) = node.role {
-                let of_node = BlockingConnection::connect_and_run(
-                    &node.server,
-                    timeout,
-                    |mut connection| {
-                        connection.set_cancellation(&self.cancellation);
-                        list(&mut connection)
-                    },
-                )?;
-                all.locks.extend(of_node.locks);
-                all.pauses.extend(of_node.pauses);
-                all.is_truncated |= of_node.is_truncated;
-            }
+        for master in self.masters()? {
+            let of_master = self.observe_all(&master, timeout, list)?;
+            all.locks.extend(of_master.locks);
+            all.pauses.extend(of_master.pauses);
+            all.is_truncated |= of_master.is_truncated;
         }
         all.locks.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(all)
@@ -362,9 +344,8 @@ impl Observer<'_> {
         with_pauses: bool,
     ) -> Result<Vec<(&'a Names, AskedLock)>> {
         for names in locks {
+            self.ask_if_allowed(names);
             self.send(names, |commands| {
-                // Publish to an unused channel, to learn whether this user may use the lock's channels.
-                commands.publish_as_question(names.token_channel(0), "");
                 commands.count_as_question(names.line());
                 if with_pauses {
                     commands.ask_pause(names);
@@ -373,14 +354,12 @@ impl Observer<'_> {
         }
         let mut allowed = Vec::new();
         for names in locks {
-            let (published, line) = (self.reply()?, self.reply()?.pairs());
+            let is_allowed = self.is_allowed()?;
+            let in_line = self.count()?;
             let pause = if with_pauses { Pause::of(self.pause_left()?) } else { None };
-            if published.reason() == Some(Reason::Forbidden(Lacks::Name)) {
-                continue;
+            if is_allowed {
+                allowed.push((names, AskedLock { answers: Answers::default(), in_line, pause }));
             }
-            let in_line =
-                line.into_iter().find_map(|(_, count)| count.text()?.parse().ok()).unwrap_or(0);
-            allowed.push((names, AskedLock { answers: Answers::default(), in_line, pause }));
         }
         Ok(allowed)
     }

@@ -7,6 +7,9 @@ use super::answers::{Answers, Statement};
 use crate::protocol::{Asker, Audience, Count, MemberId, Names, Ping, ReplyTo, wire};
 use crate::redis::resp::{Answer, Commands, Frame};
 
+/// What an observer publishes on its own response channel, to learn that messages reach it.
+const ECHO: &[u8] = b"echo";
+
 /// Who is asked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
@@ -63,6 +66,7 @@ struct OpenPing {
     reach: Reach,
     /// The ids of connections whose presence channels are counted before and after the ping, to learn whether they got it.
     watched: Vec<u128>,
+    needs_echo: bool,
     /// The channels for the pongs: one for the members of the lock channel, and then one for the waiters in the line. The
     /// channel on which a pong arrives shows in which group the server has counted its sender. The pong's text is no guide,
     /// because the sender may have moved to the other group since the ping.
@@ -85,15 +89,17 @@ impl Pings {
         Self { open, numbers, owed_lists, sent: 0, token, counting: Counting::Beside, outbox }
     }
 
-    /// Pings a lock, and returns the number of the ping. The answers say which of the `watched` connections were absent.
-    pub(super) fn ping(&mut self, names: &Names, reach: Reach, watched: Vec<u128>) -> u32 {
+    /// Pings a lock, and returns the number of the ping. A ping that can lead to a reap has
+    /// `watched`. Its answers say which of those connections were absent, and whether its echo came.
+    pub(super) fn ping(&mut self, names: &Names, reach: Reach, watched: Option<Vec<u128>>) -> u32 {
         let number = self.sent;
         self.sent = number.wrapping_add(1);
         let (names, (responses, heard, answers)) = (names.clone(), Default::default());
         let ping = OpenPing {
             names,
             reach,
-            watched,
+            needs_echo: watched.is_some(),
+            watched: watched.unwrap_or_default(),
             responses,
             heard,
             is_counted: false,
@@ -121,6 +127,9 @@ impl Pings {
             ping.count_watched(&mut commands);
             if let Some(payload) = to_line {
                 commands.ask_line(number, ping.names.line(), &payload);
+            }
+            if ping.needs_echo {
+                commands.ask_members(&ping.responses[0], ECHO);
             }
         }
         commands.list_reservations(&ping.names);
@@ -269,6 +278,10 @@ impl OpenPing {
     }
 
     fn add_pong(&mut self, channel: &[u8], payload: Vec<u8>) {
+        if self.needs_echo && payload == ECHO {
+            self.answers.is_echoed = true;
+            return;
+        }
         let Answers { pongs, channel: members, line, .. } = &mut self.answers;
         let mut answer = Statement::read(payload, u32::try_from(pongs.len()).unwrap_or(u32::MAX));
         answer.pong.in_line = self.responses[0].as_bytes() != channel;
@@ -307,7 +320,7 @@ mod tests {
 
     fn pinged() -> Pings {
         let mut pings = Pings::new(1 << 100);
-        pings.ping(&Names::new("a").unwrap(), Reach::Channel, Vec::new());
+        pings.ping(&Names::new("a").unwrap(), Reach::Channel, None);
         pings
     }
 

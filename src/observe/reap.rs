@@ -33,7 +33,8 @@ impl Client {
     /// A silent member that announces a longer time gets that time, and the call takes so much longer.
     ///
     /// # Errors
-    /// * `Unclear`: a silent member announces more than a minute. No connection was ended.
+    /// * `Unclear`: a silent member announces more than a minute, or the call's own messages do not
+    ///   come back. No connection was ended.
     /// * `Denied`: the user has no permission to list or to end connections.
     /// * Any other status says why the server cannot be used.
     pub fn reap_silent(&self, name: &str, timeout: Duration) -> Result<Reaped> {
@@ -45,9 +46,9 @@ impl Client {
 }
 
 /// A ping of one lock, and the connections that were its members before the ping and have not yet answered or left.
-struct SuspectProbe {
-    ping: u32,
-    suspects: Vec<Suspect>,
+pub(super) struct SuspectProbe {
+    pub(super) ping: u32,
+    pub(super) suspects: Vec<Suspect>,
 }
 
 impl Observer<'_> {
@@ -82,8 +83,9 @@ impl Observer<'_> {
         if !open.is_empty() {
             let mut probes = self.begin_probes(&open)?;
             self.await_verdict(&open, &mut probes, timeout)?;
+            probes.iter().try_for_each(|probe| self.check_echo(probe))?;
             let silent = probes.iter().flat_map(|probe| &probe.suspects);
-            killed = self.kill(plain, &silent.map(|suspect| suspect.client).collect())?;
+            killed = self.kill(plain, &silent.map(|suspect| suspect.client).collect())?.len();
             for (answers, probe) in answers.into_iter().zip(probes) {
                 *answers = self.close(probe.ping);
             }
@@ -99,17 +101,33 @@ impl Observer<'_> {
     /// Lists the members of each lock, and then pings them.
     fn begin_probes(&mut self, locks: &[&Names]) -> Result<Vec<SuspectProbe>> {
         let Connections { members, .. } = self.connections(locks)?;
-        let begin = |(names, suspects): (&&Names, Vec<Suspect>)| {
-            // A shared connection keeps its name when it leaves the lock. So check that it is on the lock channel at the ping,
-            // or it could be killed for not answering a ping that it never got.
-            let shared =
-                suspects.iter().filter(|one| one.is_shared()).filter_map(Suspect::id).collect();
-            SuspectProbe {
-                ping: self.with_pings(|pings| pings.ping(names, Reach::Line, shared)),
-                suspects,
-            }
-        };
+        // A shared connection keeps its name when it leaves the lock. So check that it is on the
+        // lock channel at the ping, or it could be killed for not answering a ping that it never got.
+        let begin =
+            |(names, suspects): (&&Names, _)| self.probe(names, suspects, Suspect::is_shared);
         Ok(locks.iter().zip(members).map(begin).collect())
+    }
+
+    /// Pings suspects. Those that `is_watched` selects owe an answer only on the lock channel.
+    pub(super) fn probe(
+        &mut self,
+        names: &Names,
+        suspects: Vec<Suspect>,
+        is_watched: fn(&Suspect) -> bool,
+    ) -> SuspectProbe {
+        let watched = suspects.iter().filter(|one| is_watched(one)).filter_map(Suspect::id);
+        let ping = self.with_pings(|pings| pings.ping(names, Reach::Line, Some(watched.collect())));
+        SuspectProbe { ping, suspects }
+    }
+
+    /// Fails if the suspects may only seem silent, because no message reaches the observer.
+    pub(super) fn check_echo(&self, probe: &SuspectProbe) -> Result<()> {
+        if probe.suspects.is_empty() || self.pings.answers(probe.ping).is_echoed {
+            return Ok(());
+        }
+        let text = "it is unclear who is silent, because this client's own messages do not come \
+                    back; a proxy may drop them";
+        Err(Error::new(Status::Unclear, text))
     }
 
     /// Waits for answers, and leaves in `probes` only the connections to reap. Those have been silent for four fifths of
@@ -165,21 +183,22 @@ impl Observer<'_> {
         Ok(())
     }
 
-    fn kill(&mut self, names: &Names, clients: &BTreeSet<u64>) -> Result<usize> {
+    /// Returns the connections that were still there to be ended.
+    pub(super) fn kill(&mut self, names: &Names, clients: &BTreeSet<u64>) -> Result<BTreeSet<u64>> {
         let mut commands = self.server.commands(names)?;
         for client in clients {
             commands.kill(*client);
         }
         self.server.send(commands);
-        let mut killed = 0;
-        for _ in clients {
+        let mut killed = BTreeSet::new();
+        for client in clients {
             let reply =
                 self.answer(
                     |answer| if let Answer::Killed(reply) = answer { Some(reply) } else { None },
                 )?;
-            killed += usize::from(
-                reply.map_err(|words| denied("end connections", &words, rule::KILL))? > 0,
-            );
+            if reply.map_err(|words| denied("end connections", &words, rule::KILL))? > 0 {
+                killed.insert(*client);
+            }
         }
         Ok(killed)
     }

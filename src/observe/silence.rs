@@ -17,6 +17,9 @@ use crate::redis::resp::{Answer, rule};
 
 /// The most connections that a message names as possible owners of unknown subscriptions to a lock channel.
 const MAX_SHOWN: usize = 5;
+/// How many presence channels are counted before the replies are read. A thousand locks times a
+/// fleet's shared connections would exceed the limit for unwritten commands.
+const COUNTED_AT_ONCE: usize = 4_000;
 
 /// Subscribers of a lock channel that answer no ping and do not have the name of a member. Each of them
 /// counts as a member. So no client can get the lock as long as they are subscribed.
@@ -128,7 +131,7 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    fn select(&self, keep: impl Fn(&client_list::ClientLine) -> bool) -> Vec<Candidate> {
+    pub(super) fn select(&self, keep: impl Fn(&client_list::ClientLine) -> bool) -> Vec<Candidate> {
         let candidate = |client_list::ClientLine { client, address, name, .. }| Candidate {
             client,
             address: address.to_owned(),
@@ -204,21 +207,40 @@ impl Observer<'_> {
         commands.list_clients();
         self.server.send(commands);
         let list = self.client_list()?;
-        let (named, mut members) = (ClientList::read(&list), Vec::new());
+        let named = ClientList::read(&list);
+        let time = self.time_left();
+        let mut members = Vec::new();
+        let mut unread = Vec::new();
+        let mut counted = 0;
         for names in locks {
+            if counted > COUNTED_AT_ONCE {
+                self.keep_present(&mut unread)?;
+                members.append(&mut unread);
+                counted = 0;
+                self.allow(time);
+            }
             let suspects: Vec<_> = named.candidates(names).iter().map(|one| one.suspect).collect();
             let shared = suspects.iter().filter(|one| one.is_shared()).filter_map(Suspect::id);
             let presence: Vec<_> = shared.map(|id| names.token_channel(id)).collect();
             if !presence.is_empty() {
                 self.ask_followed(names, &presence);
             }
-            members.push(suspects);
+            counted += presence.len();
+            unread.push(suspects);
         }
+        self.keep_present(&mut unread)?;
+        members.append(&mut unread);
+        Ok(Connections { members, list })
+    }
+
+    /// Reads the counts of the presence channels, and removes the shared connections without one.
+    fn keep_present(&mut self, members: &mut [Vec<Suspect>]) -> Result<()> {
         for suspects in members.iter_mut().filter(|all| all.iter().any(Suspect::is_shared)) {
             let mut present = self.followed()?.into_iter();
             suspects.retain(|one| !one.is_shared() || present.next() == Some(true));
+            suspects.shrink_to_fit();
         }
-        Ok(Connections { members, list })
+        Ok(())
     }
 
     /// Waits for a list of connections.

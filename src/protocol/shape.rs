@@ -163,9 +163,11 @@ pub fn slots_under(plain: &Names, slots: u32) -> Result<Vec<Names>, InnerNameErr
     (0..slots).map(|slot| Role::Slot(slot).under(plain)).collect()
 }
 
-/// Makes the names of the lock `channel`. They are made for a cluster if those of `other` are.
+/// Makes the names of the lock `channel`. They are for the same kind of server as `other`.
 fn like(other: &Names, channel: &str) -> Result<Names, NameError> {
-    if other.slot().is_some() { Names::in_one_slot(channel) } else { Names::new(channel) }
+    let names =
+        if other.slot().is_some() { Names::in_one_slot(channel) } else { Names::new(channel) };
+    Ok(names?.routed(other.is_routed()))
 }
 
 /// The reason why a name is valid for a plain lock, but not for a semaphore.

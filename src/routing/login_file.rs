@@ -25,12 +25,8 @@ impl LoginFile {
         let Some(path) = options.password_file.as_ref().or(options.url_file.as_ref()) else {
             return Ok(None);
         };
-        let line = options.password_file.as_deref().map(first_line).transpose()?;
-        if let Some(password) = &line {
-            if password.trim() != password {
-                let file = path.display();
-                log::warn!(target: "portalock::setup", "the white space around the password in {file} counts as part of it");
-            }
+        let line = options.password_file.as_deref().map(first_password).transpose()?;
+        if line.is_some() {
             let login = target.login().get();
             if login.password.is_some() {
                 let text = "the password is set twice: in the URL and by a password file";
@@ -93,6 +89,16 @@ pub(super) fn rereadable(path: &Path) -> Option<PathBuf> {
     std::path::absolute(path).ok().filter(|path| path.is_file())
 }
 
+/// Reads a password file for the first time.
+pub(super) fn first_password(path: &Path) -> Result<String> {
+    let password = first_line(path)?;
+    if password.trim() != password {
+        let file = path.display();
+        log::warn!(target: "portalock::setup", "the white space around the password in {file} counts as part of it");
+    }
+    Ok(password)
+}
+
 pub(super) fn first_line(path: &Path) -> Result<String> {
     let mut line = String::new();
     File::open(path)
@@ -109,6 +115,6 @@ pub(super) fn first_line(path: &Path) -> Result<String> {
     }
 }
 
-fn unusable(path: &Path, why: &str) -> Error {
+pub(super) fn unusable(path: &Path, why: &str) -> Error {
     Error::new(Status::Invalid, format!("the password in {} cannot be used: {why}", path.display()))
 }

@@ -1,11 +1,12 @@
 //! An observer on a simulated connection.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::ClientOptions;
-use crate::observe::{Conversation, Observer, Reaped, View};
+use crate::observe::{Conversation, Observer, Patrol, Reaped, View};
 use crate::protocol::Names;
 use crate::protocol::shape::Shape;
 use crate::redis::resp::{Commands, Frame, Owner};
@@ -47,6 +48,18 @@ impl<'a, P: Transport> Operator<'a, P> {
     /// Does what `Client::reap_silent` does.
     pub fn reap(mut self, names: &Names, id: u128) -> Result<Reaped> {
         Observer::of(&mut self, names, id).reap(names)
+    }
+
+    /// Does what `portalock reap --all` does with these locks. Returns how many connections it ends.
+    pub fn reap_all(mut self, locks: &[Names], least_silence: Duration, id: u128) -> Result<usize> {
+        let ended = Cell::new(0);
+        let mut observer = Observer::of(&mut self, &locks[0], id);
+        let mut patrol = Patrol::new(&mut observer, least_silence);
+        patrol.make_round(locks)?;
+        while patrol.has_trials() {
+            patrol.hold_trials(&|_| ended.set(ended.get() + 1))?;
+        }
+        Ok(ended.get())
     }
 }
 

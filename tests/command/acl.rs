@@ -44,7 +44,7 @@ fn examples(subcommand: &str) -> Vec<Vec<String>> {
 }
 
 /// Runs the page's `ACL SETUSER` command that contains this text.
-fn apply_rule(servers: &[Server], text: &str) {
+pub fn apply_rule(servers: &[Server], text: &str) {
     let mut rules = OPERATIONS.lines().filter_map(|line| Some(&line[line.find("ACL SETUSER")?..]));
     let rule = rules.find(|rule| rule.contains(text)).expect(text).replace('\'', "");
     for server in servers {
@@ -52,7 +52,7 @@ fn apply_rule(servers: &[Server], text: &str) {
     }
 }
 
-fn login(url: &str, user: &str) -> String {
+pub fn login(url: &str, user: &str) -> String {
     url.replace("://", &format!("://{user}:secret@"))
 }
 

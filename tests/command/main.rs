@@ -39,6 +39,7 @@ mod period_faults;
 mod period_views;
 mod process;
 mod pty;
+mod reap_all;
 mod recipes;
 mod release;
 mod run;

@@ -131,6 +131,28 @@ fn sentinels_can_have_a_login_of_their_own() {
     );
 }
 
+#[test]
+fn a_client_follows_the_file_with_the_password_of_the_sentinels() {
+    needs!(ChannelRules);
+    let estate = Estate::with(&[], "user asker on >first &* +@all");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "\u{feff}first\r\n").unwrap();
+    let login = format!("sentinel_user=asker&sentinel_password_file={}", file.path().display());
+    let client = client(&format!("{}?{login}", estate.url()));
+    let logs_in_everywhere = || {
+        let findings = client.examine(None, LONG).unwrap_or_default();
+        findings.iter().any(|one| one.subject == "sentinels" && one.severity == Severity::Fine)
+    };
+    lock(&client, "before").acquire(wait(LONG)).unwrap();
+    std::fs::write(&file, "second").unwrap();
+    for sentinel in &estate.sentinels {
+        sentinel.ask::<()>(&["ACL", "SETUSER", "asker", "resetpass", ">second"]).unwrap();
+        sentinel.ask::<u64>(&["CLIENT", "KILL", "USER", "asker"]).unwrap();
+        assert!(wait_until(LONG, logs_in_everywhere));
+    }
+    lock(&client, "after").acquire(wait(LONG)).unwrap();
+}
+
 /// Counts the connections that have a subscription at these sentinels.
 pub fn subscribers(sentinels: &[Sentinel]) -> usize {
     let of = |sentinel: &Sentinel| {

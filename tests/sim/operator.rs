@@ -4,12 +4,14 @@
 use std::ops::Range;
 use std::time::Instant;
 
+use portalock::protocol::Names;
 use portalock::simulation::{Operator, Surroundings};
 use portalock::{Shape, State};
 
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
 use crate::dice::Dice;
+use crate::effort::share_of;
 use crate::scenarios::{self, HELD, session, silent_holder};
 use crate::setup::{Expected, Setup};
 use crate::socket::Plug;
@@ -113,6 +115,12 @@ impl World {
         self.operate(timeout, |operator, id| operator.reap(&names, id))
             .map_or(0, |done| done.killed)
     }
+
+    fn reap_all(&mut self, least_silence: Moment) -> usize {
+        let locks = Vec::from_iter(self.names.iter().map(|names| Names::clone(names)));
+        self.operate(10 * SECOND, |operator, id| operator.reap_all(&locks, span(least_silence), id))
+            .unwrap_or(0)
+    }
 }
 
 #[test]
@@ -161,4 +169,41 @@ fn an_operator_reaps_a_silent_holder_only_after_the_time_that_it_announces() {
     assert!(all.iter().filter(|(reaped, _)| *reaped == 1).count() > 30);
     let is_caught = |seed| reap_silent_holder(seed, Some(Clock::fast())).1.is_some();
     assert!((1..=60).any(is_caught), "an early reap goes unnoticed");
+}
+
+#[test]
+fn a_patrol_reaps_no_live_member_whatever_fails() {
+    for seed in 1..=share_of(100) {
+        let mut dice = Dice::with_seed(seed);
+        let setup = Setup { expected: Expected::Nothing, ..scenarios::of(seed)(&mut dice) };
+        let longest = *setup.unavailable.iter().max().unwrap();
+        let mut world = World::with_operator(setup, dice);
+        while world.judge.violation.is_none() && world.now < world.setup.acquires_until {
+            world.reap_all(longest);
+            world.run_until(world.now + 200 * MS, |_| false);
+        }
+        assert_eq!(world.judge.violation, None, "seed {seed}");
+    }
+}
+
+#[test]
+fn without_a_waiter_a_patrol_allows_a_minute_or_any_longer_time() {
+    for [announced, own, allowed] in [[4, 5, 60], [90, 5, 90], [4, 70, 70]] {
+        let mut reaps = 0;
+        for seed in 1..=8 {
+            let mut dice = Dice::with_seed(seed);
+            let timeouts = session(announced * SECOND, 0);
+            let setup = silent_holder(&mut dice, timeouts, 0, HELD, 200 * SECOND);
+            let mut world = World::with_operator(setup, dice);
+            world.run_until(HELD + MS, |_| false);
+            let begun = world.instant(1);
+            if world.reap_all(own * SECOND) == 1 {
+                let took = (world.instant(1) - begun).as_secs();
+                assert!((allowed..allowed + 6).contains(&took), "seed {seed}: {took} s");
+                reaps += 1;
+            }
+            assert_eq!(world.judge.violation, None, "seed {seed}");
+        }
+        assert!(reaps > 0);
+    }
 }

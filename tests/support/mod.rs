@@ -34,6 +34,7 @@ pub mod reconnect;
 pub mod ruby;
 pub mod scripts;
 pub mod sentinel;
+pub mod shards;
 pub mod timing;
 pub mod tls;
 mod watchdog;

@@ -116,7 +116,7 @@ pub enum Command {
     ///
     /// Asks the holders and waiters of the lock for a sign of life, and disconnects each one that does not answer. Its
     /// process has stalled, or its host has vanished and the server has not noticed. Waiters do this by themselves, so
-    /// this is for locks that have no waiters.
+    /// this is for locks that have no waiters, and for programs whose user may not run CLIENT KILL.
     ///
     /// It first waits out a silent client's session timeout and grace, so that the client has stopped working.
     #[command(after_long_help = pages::REAP.text())]
@@ -448,9 +448,19 @@ impl Wait {
 #[derive(Debug, Args)]
 pub struct Reap {
     /// The lock
-    pub name: String,
-    /// How long holders and waiters have to answer
+    #[arg(required_unless_present = "all", conflicts_with_all = ["all", "watch"])]
+    pub name: Option<String>,
+    /// Check all locks under the prefix, and print each connection that is ended
+    ///
+    /// A client that no waiter is seen to wait for has at least 60 seconds to answer.
+    #[arg(long)]
+    pub all: bool,
+    /// With --all: repeat the check until interrupted, also through restarts and failovers
+    #[arg(long, requires = "all")]
+    pub watch: bool,
+    /// How long holders and waiters have to answer; with --all the default is 5
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = positive_seconds)]
+    #[arg(default_value_if("all", "true", "5"))]
     pub timeout: Duration,
 }
 

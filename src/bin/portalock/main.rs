@@ -18,6 +18,7 @@ mod output;
 mod pages;
 mod pause;
 mod reap;
+mod reap_all;
 mod run;
 mod secret;
 mod server;

@@ -210,11 +210,14 @@ pub const REAP: Page = Page {
         (exit::OK, "all remaining holders and waiters have answered"),
         (
             exit::UNCLEAR,
-            "another program subscribes to the lock's name, or a silent client's session timeout plus grace is above a minute",
+            "portalock's own messages do not come back; or, without --all, another program subscribes to the lock's name, or a silent client's session timeout plus grace is above a minute",
         ),
     ],
     environment: &[URL, LOG],
-    examples: &[("portalock reap report", "free a lock held by a stalled process")],
+    examples: &[
+        ("portalock reap report", "free a lock held by a stalled process"),
+        ("portalock reap --all --watch", "do that for all locks, until interrupted"),
+    ],
 };
 
 pub const DOCTOR: Page = Page {

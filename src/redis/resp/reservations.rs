@@ -133,7 +133,8 @@ impl Commands {
     /// For `portalock doctor`: tries the scripts of `reconnect` and `fencing_clock` on a lock that nobody uses, and leaves no
     /// key. Returns how many replies the caller gets. The last two have the run id and the replication id.
     pub(crate) fn try_scripts(&mut self, names: &Names, declares_all: bool) -> usize {
-        let master_key = Names::master_key(names.slot()).replace("portalock", "doctor:portalock");
+        let master_key =
+            Names::master_key(names.slot_of_keys()).replace("portalock", "doctor:portalock");
         // Create the key that says since when the server is the master, and give it an expiry. The script would create it without
         // one, and it would stay for ever if the connection ended before the removal below.
         self.push(Expect::BestEffort, words!["SET", master_key.as_str(), "1 0", "PX", "3600000"]);

@@ -7,6 +7,8 @@ pub(crate) const COUNT: &str = "+pubsub|numsub";
 pub(crate) const NAME: &str = "+client|setname";
 pub(crate) const LIST: &str = "+client|list";
 pub(crate) const KILL: &str = "+client|kill";
+/// The other remedy for a user without [`LIST`] or [`KILL`].
+pub(crate) const OR_REAP_ALL: &str = "or let another user run portalock reap --all --watch";
 pub(crate) const SCRIPT: &str = "+eval";
 pub(crate) const TOKEN: &str = "+incr";
 /// Without this rule, the counter of tickets never expires.

@@ -3,7 +3,7 @@
 -- Returns the numbers of waiters in the line, of seats that are taken, and of members. If it has found a waiter for a free
 -- seat, three tickets follow: the lowest one in the line, and the first and the last one that it has called.
 
--- Only a caller without a ticket names the counter of tickets.
+-- Only a caller without a ticket has to name the counter of tickets.
 local counter = KEYS[1]
 -- Channels. A subscriber of `predecessor` makes the call needless.
 local line, seats, lock, predecessor = unpack(ARGV, 1, 4)

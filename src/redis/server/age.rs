@@ -21,7 +21,7 @@ impl BlockingConnection<'_> {
         quorum: Option<Quorum>,
     ) -> Result<Option<Duration>> {
         let mut term = Claims::new(self.server()).term;
-        let common = Names::master_key(names.slot());
+        let common = Names::master_key(names.slot_of_keys());
         let own = self.server().way().map(|way| clock_key(&way, &common, Mutation::default()));
         let mut keys = Vec::from_iter(own.into_iter().chain([common]));
         let mut commands = Commands::default();

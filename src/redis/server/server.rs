@@ -36,6 +36,8 @@ pub(crate) struct Access {
     /// Whether the URL has `fixed_server=yes`: only one process answers at its address, and never as a replica.
     pub(crate) is_fixed: bool,
     pub(crate) fixed_server: Arc<FixedServer>,
+    /// Whether the URL has `sharding_proxy=yes`.
+    pub(crate) has_sharding_proxy: bool,
     /// The URL parameter `reservation_time`, or zero.
     pub(crate) reservation_time: Duration,
 }

@@ -28,6 +28,8 @@ mod tls_files;
 #[cfg(feature = "tls")]
 mod unverified;
 mod validity;
+#[cfg(feature = "tls")]
+mod verifier;
 
 use std::io;
 

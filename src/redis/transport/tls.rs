@@ -19,6 +19,7 @@ pub(crate) use super::tls_fault::tls_error_text;
 use super::tls_files::TlsFiles;
 use super::unverified::AcceptAnyCertificate;
 use super::validity::{HORIZON, Validity};
+use super::verifier::Verifier;
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
@@ -78,7 +79,7 @@ struct Loaded {
     files: Option<TlsFiles>,
     config: Arc<ClientConfig>,
     /// Checks the server's certificate. `None` if the user has turned the check off.
-    verifier: Option<Arc<WebPkiServerVerifier>>,
+    verifier: Option<Arc<Verifier>>,
     /// The name that the certificate has to be valid for, if it is not the host.
     name: Option<ServerName<'static>>,
     /// When the first certificate of the client's own chain expires, since 1970.
@@ -96,13 +97,12 @@ impl Loaded {
         let verifier = if options.unverified {
             None
         } else {
-            let roots = Arc::new(roots(options.ca_file.as_deref())?);
-            let built = WebPkiServerVerifier::builder_with_provider(roots, provider.clone());
-            Some(
-                built
+            let (roots, listed) = roots(options.ca_file.as_deref())?;
+            let by_authority =
+                WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone())
                     .build()
-                    .map_err(|error| Error::new(Status::Internal, format!("no TLS: {error}")))?,
-            )
+                    .map_err(|error| Error::new(Status::Internal, format!("no TLS: {error}")))?;
+            Some(Arc::new(Verifier { by_authority, listed }))
         };
         let judge: Arc<dyn ServerCertVerifier> = match &verifier {
             Some(verifier) => verifier.clone(),
@@ -139,7 +139,8 @@ pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>> {
     })
 }
 
-fn roots(ca_file: Option<&Path>) -> Result<RootCertStore> {
+/// Returns the trusted CAs, and the certificates of the file as they are.
+fn roots(ca_file: Option<&Path>) -> Result<(RootCertStore, Vec<CertificateDer<'static>>)> {
     let mut roots = RootCertStore::empty();
     let Some(path) = ca_file else {
         // Some systems have certificates that cannot be parsed. They are left out.
@@ -149,14 +150,14 @@ fn roots(ca_file: Option<&Path>) -> Result<RootCertStore> {
             let none = || Error::new(Status::Tls, text);
             return Err(descriptors::lacking_now().unwrap_or_else(none));
         }
-        return Ok(roots);
+        return Ok((roots, Vec::new()));
     };
     let found = if path.is_dir() { directory(path)? } else { certificates(path)? };
-    for certificate in found {
-        let add = roots.add(certificate);
+    for certificate in &found {
+        let add = roots.add(certificate.clone());
         add.map_err(|_| unreadable("certificate", path, &"it has an invalid certificate"))?;
     }
-    Ok(roots)
+    Ok((roots, found))
 }
 
 /// When a certificate expires. `None` if it never does. To avoid a parser for certificates, this asks the verifier whether the
@@ -183,7 +184,7 @@ pub(super) struct TlsSession {
     connection: ClientConnection,
     /// The name that the certificate has to be valid for.
     name: ServerName<'static>,
-    verifier: Option<Arc<WebPkiServerVerifier>>,
+    verifier: Option<Arc<Verifier>>,
     /// How many messages of the handshake the server has sent.
     steps: u32,
 }

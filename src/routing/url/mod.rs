@@ -89,6 +89,7 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     };
     let (rest, parameters) = Parameters::take(&plus_as_it_stands(rest), of_login)?;
     parameters.set_options(options)?;
+    let has_password_file = options.sentinel_password_file.is_some();
     let (rest, of_url) = tls::take(&rest, &options.tls)?;
     if !encrypted && (of_url.is_some() || options.tls != Default::default()) {
         return Err(invalid("TLS settings need a URL with TLS, for example rediss://…"));
@@ -104,23 +105,27 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
         _ => None,
     };
     let (kind, rest) = other.unwrap_or((kind, rest));
-    let is_fixed = parameters.fixed_server()?;
+    let is_fixed = parameters.switch("fixed_server")?;
     if is_fixed && matches!(kind, Kind::Sentinels | Kind::Cluster) {
         return Err(invalid(
             "fixed_server is for a single server, and not for sentinels or a cluster",
         ));
     }
     let UrlTimes { max_pause, least } = UrlTimes::of(&parameters)?;
-    if max_pause.is_some() && kind != Kind::Sentinels {
-        return Err(invalid(
-            "max_pause needs a URL with sentinels, for example redis-sentinel://…",
-        ));
+    for (name, is_set) in
+        [("max_pause", max_pause.is_some()), ("sentinel_password_file", has_password_file)]
+    {
+        if is_set && kind != Kind::Sentinels {
+            let text = format!("{name} needs a URL with sentinels, for example redis-sentinel://…");
+            return Err(invalid(text));
+        }
     }
     let mut target = match kind {
         Kind::Sentinels => sentinels::parse(
             &rest,
             &options,
             max_pause.map(|span| MaxPause::new(span, Mutation::default())),
+            has_password_file,
         ),
         Kind::Cluster => cluster::parse(&rest, &options),
         Kind::Memory => server::memory(&format!("memory:{rest}")).map(single),
@@ -133,6 +138,8 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     parameters.set_login(&mut login, kind)?;
     target.login().set(login);
     target.access.is_fixed = is_fixed;
+    // A memory server has no shards, and its scripts take no further key.
+    target.access.has_sharding_proxy = parameters.switch("sharding_proxy")? && kind != Kind::Memory;
     target.reservation_times.set_least(least);
     target.access.reservation_time = target.least_reservation_time();
     Ok(target)

@@ -12,12 +12,14 @@ use crate::base::error::Result;
 use crate::base::options::{ClientOptions, MAX_SPAN};
 use crate::redis::resp::Login;
 
-const OPTIONS: [&str; 7] = [
+const OPTIONS: [&str; 9] = [
     "fixed_server",
     "max_pause",
     "prefix",
     "password_file",
     "reservation_time",
+    "sentinel_password_file",
+    "sharding_proxy",
     "socket_timeout",
     "socket_connect_timeout",
 ];
@@ -128,6 +130,7 @@ impl Parameters {
         self.fill("prefix", &mut prefix)?;
         options.prefix(&prefix.unwrap_or_default())?;
         self.fill("password_file", &mut options.password_file)?;
+        self.fill("sentinel_password_file", &mut options.sentinel_password_file)?;
         let of_redis_py =
             self.seconds("socket_timeout")?.max(self.seconds("socket_connect_timeout")?);
         if let Some(span) = of_redis_py.max(go_redis::longest_timeout(|name| self.get(name))?) {
@@ -146,11 +149,11 @@ impl Parameters {
         Ok(span)
     }
 
-    pub(super) fn fixed_server(&self) -> Result<bool> {
-        match self.get("fixed_server") {
+    pub(super) fn switch(&self, name: &str) -> Result<bool> {
+        match self.get(name) {
             None | Some("no") => Ok(false),
             Some("yes") => Ok(true),
-            Some(_) => Err(invalid("the URL parameter fixed_server must be yes or no")),
+            Some(_) => Err(invalid(format!("the URL parameter {name} must be yes or no"))),
         }
     }
 
@@ -225,6 +228,9 @@ mod tests {
             ("redis-cluster://h?max_pause=8", "needs a URL with sentinels"),
             ("unix:///s?max_pause=8", "needs a URL with sentinels"),
             ("memory://m?max_pause=8", "needs a URL with sentinels"),
+            ("redis://h?sharding_proxy=hunter2", "sharding_proxy must be yes or no"),
+            ("redis://h?sentinel_password_file=f", "needs a URL with sentinels"),
+            ("redis-sentinel://h/m?sentinel_password_file=f&sentinel_password=hunter2", "twice"),
             ("redis://h?prefix=a&prefix=b", "prefix is set twice"),
         ] {
             refuses(url, Status::Invalid, part);

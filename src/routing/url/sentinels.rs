@@ -30,6 +30,7 @@ pub(super) fn parse(
     rest: &str,
     options: &StreamOptions,
     max_pause: Option<MaxPause>,
+    has_password_file: bool,
 ) -> Result<Target> {
     let Some(rest) = rest.strip_prefix("//") else {
         return Err(invalid("the URL names no sentinel"));
@@ -39,7 +40,11 @@ pub(super) fn parse(
     let (login, hosts) = server::split_login(authority);
     let (master, db) = path.split_once('/').unwrap_or((path, ""));
     check_master(master)?;
-    let settings = read_settings(query)?;
+    let mut settings = read_settings(query)?;
+    // The file's password replaces the empty one when the client starts.
+    if has_password_file && !settings.password.get_or_insert("").is_empty() {
+        return Err(invalid("the sentinels' password is set twice: in the URL and by a file"));
+    }
     if settings.accepts_minority && max_pause.is_some() {
         return Err(invalid("max_pause needs a majority, so remove sentinel_majority=ignored"));
     }

@@ -11,6 +11,7 @@ mod replicas;
 mod resp2;
 mod retried_faults;
 mod settings;
+mod shards;
 #[cfg(feature = "tls")]
 mod tls;
 mod unusable;

@@ -420,6 +420,32 @@ fn the_certificate_of_an_authority_is_refused_with_advice() {
 }
 
 #[test]
+fn a_certificate_in_the_ca_file_is_accepted_if_its_name_and_dates_are_right() {
+    needs!(Tls);
+    let authority = Authority::new();
+    for is_ca in [IsCa::Ca(BasicConstraints::Unconstrained), IsCa::ExplicitNoCa] {
+        for (name, from, until, fault) in [
+            ("127.0.0.1", 2020, 4000, None),
+            ("127.0.0.9", 2020, 4000, Some("is not valid for")),
+            ("127.0.0.1", 2020, 2021, Some("has expired")),
+            ("127.0.0.1", 3999, 4000, Some("yet")),
+        ] {
+            let own = authority.certify(name, |params| {
+                params.is_ca = is_ca;
+                params.not_before = date_time_ymd(from, 1, 1);
+                params.not_after = date_time_ymd(until, 1, 1);
+            });
+            let secure = Secure::showing(&authority, &own, "no");
+            let client = secure.client(|options| _ = options.tls_ca_file(&own.0));
+            match fault {
+                None => lock(&client, "job").try_acquire().unwrap(),
+                Some(words) => assert!(refusal(&client).contains(words), "{words}"),
+            }
+        }
+    }
+}
+
+#[test]
 fn missing_certificate_extensions_are_named() {
     needs!(Tls);
     let authority = Authority::new();

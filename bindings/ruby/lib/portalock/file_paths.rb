@@ -9,7 +9,7 @@ module Portalock
     OPTIONS = %i[password_file tls_ca_file tls_client_certificate].freeze
     # The parameters of a URL that name files, as in src/routing/url.
     PARAMETERS = %w[password_file tls_ca_file ssl_ca_certs ssl_ca_path tls_cert_file ssl_certfile tls_key_file
-                    ssl_keyfile].freeze
+                    ssl_keyfile sentinel_password_file].freeze
     private_constant :OPTIONS, :PARAMETERS
 
     # @return [String, nil] the working directory; nil if it is deleted, or if its path is not valid text for the

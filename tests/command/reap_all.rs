@@ -1,0 +1,178 @@
+//! `reap --all` serves programs that may not run `CLIENT KILL`. It has the user of the manual.
+
+use std::time::Duration;
+
+use portalock::{Lock, LockOptions, Wait};
+
+use crate::acl::{apply_rule, login};
+use crate::portalock;
+use crate::process::{LONG, Program, Running};
+use crate::support::cluster::Cluster;
+use crate::support::locks::{client, lock, lone_lock, sharing_client};
+use crate::support::proxy::Proxy;
+use crate::support::sentinel::Estate;
+use crate::support::{Server, stop, wait_until};
+
+fn command(url: &str, words: &str) -> Program {
+    let program = Program::new(env!("CARGO_BIN_EXE_portalock")).args(&["--url", url]);
+    program.args(&Vec::from_iter(words.split(' ')))
+}
+
+fn add_users(servers: &[Server]) {
+    apply_rule(servers, "reaper on");
+    for server in servers {
+        let rule = "ACL SETUSER app on >secret ~* &* +@all -@dangerous +role";
+        server.run_acl(&Vec::from_iter(rule.split(' ')));
+    }
+}
+
+fn start_watch(url: &str) -> Running {
+    command(&login(url, "reaper"), "reap --all --watch --timeout 1").start()
+}
+
+fn stalled_holder(url: &str, name: &str, session: &str) -> Running {
+    let words = format!("run -w 60 --session-timeout {session} --grace 0.5 {name} -c");
+    let holder = command(url, &words).arg("echo holds; exec sleep 600").start();
+    holder.await_out("holds");
+    stop(holder.pid());
+    holder
+}
+
+fn waiter(url: &str, name: &str) -> Lock {
+    let waiter = lone_lock(&login(url, "app"), name);
+    waiter.start_acquire(None, Wait::Forever, None).unwrap();
+    waiter
+}
+
+fn assert_reaps(watch: &Running, url: &str, name: &str) {
+    let _holder = stalled_holder(url, name, "2");
+    let waiter = waiter(url, name);
+    watch.await_out(&format!("at \"{name}\"\n"));
+    assert!(wait_until(LONG, || waiter.is_held()));
+}
+
+#[test]
+fn two_watches_reap_only_the_holder_whose_time_is_over_and_that_has_a_waiter() {
+    needs!(ChannelRules);
+    let servers = [Server::start()];
+    add_users(&servers);
+    let url = servers[0].tcp_url();
+    let healthy = lone_lock(&url, "jobs-a-healthy");
+    healthy.try_acquire().unwrap();
+    let stalled =
+        [("jobs-a-slow", "1h"), ("jobs-a-alone", "2"), ("jobs-b", "2"), ("jobs-a-x", "2")];
+    let _holders = stalled.map(|(name, session)| stalled_holder(&url, name, session));
+    let waiters =
+        ["jobs-a-x", "jobs-a-slow", "jobs-b", "jobs-a-healthy"].map(|name| waiter(&url, name));
+    let watches = [(); 2].map(|()| start_watch(&format!("{url}?prefix=jobs-a-")));
+    let printed = || watches.each_ref().map(Running::out).concat();
+    assert!(wait_until(LONG, || waiters[0].is_held()));
+
+    // The rounds go on while the slow holder's time runs.
+    let _later = stalled_holder(&url, "jobs-a-y", "2");
+    let _waiter = waiter(&url, "jobs-a-y");
+    assert!(wait_until(LONG, || printed().contains("at \"y\"")));
+    assert_eq!(printed().lines().count(), 2, "{}", printed());
+    assert_eq!(servers[0].members("jobs-a-alone"), 1);
+    assert!(healthy.is_held() && !waiters[1..].iter().any(Lock::is_held));
+}
+
+#[test]
+fn one_round_frees_the_thousand_locks_of_a_dead_host() {
+    needs!(ChannelRules);
+    let servers = [Server::start()];
+    add_users(&servers);
+    let url = servers[0].tcp_url();
+    let proxy = Proxy::before(servers[0].port());
+    let host = sharing_client(&proxy.url());
+    let locks = Vec::from_iter((0..1_000).map(|number| lock(&host, &format!("jobs{number}"))));
+    for lock in &locks {
+        lock.acquire(Wait::Forever).unwrap();
+    }
+    proxy.hold();
+    let waiter = waiter(&url, "jobs500");
+    let ended = command(&login(&url, "reaper"), "reap --all").run();
+    assert_eq!((ended.code(), ended.err.as_str()), (0, ""));
+    assert!(ended.out.ends_with("at \"jobs0\" and 999 more\n"), "{ended:?}");
+    assert!(ended.took > Duration::from_secs(5));
+    assert!(wait_until(LONG, || waiter.is_held()));
+    assert_eq!(client(&url).list("*", LONG).unwrap().len(), 1);
+}
+
+#[test]
+fn a_watch_goes_on_after_a_restart() {
+    needs!(ChannelRules);
+    let mut servers = [Server::start()];
+    add_users(&servers);
+    let url = servers[0].tcp_url();
+    let watch = start_watch(&url);
+    assert_reaps(&watch, &url, "jobs-before");
+    servers[0].restart();
+    watch.await_err("keeps trying");
+    add_users(&servers);
+    assert_reaps(&watch, &url, "jobs-after");
+}
+
+#[test]
+fn a_watch_follows_the_sentinels_to_a_new_master() {
+    needs!(ChannelRules);
+    let estate = Estate::start();
+    add_users(&estate.servers);
+    let watch = start_watch(&estate.url());
+    assert_reaps(&watch, &estate.url(), "jobs-before");
+    estate.hand_over();
+    estate.await_master(&estate.servers[1]);
+    assert_reaps(&watch, &estate.url(), "jobs-after");
+}
+
+#[test]
+fn a_watch_serves_all_masters_of_a_cluster() {
+    needs!(ShardedPubsub);
+    let cluster = Cluster::with(&[("cluster-node-timeout", "15000")]);
+    add_users(&cluster.nodes);
+    apply_rule(&cluster.nodes, "reaper ~");
+    let watch = start_watch(&cluster.url());
+    for home in [0, 2] {
+        assert_reaps(&watch, &cluster.url(), &cluster.name_at(home, "jobs"));
+    }
+    assert_eq!(watch.err(), "");
+}
+
+#[test]
+fn nobody_is_reaped_through_a_proxy_that_loses_messages() {
+    let server = Server::start();
+    let mut options = LockOptions::new();
+    options.unavailable_timeout(LONG).unwrap();
+    let holder = client(&server.url()).lock("jobs", options).unwrap();
+    holder.try_acquire().unwrap();
+    // Each message arrives as if from a channel that nobody listens to.
+    let proxy = Proxy::editing(server.port(), |piece| {
+        piece.replace("\nmessage\r\n$37\r\njobs", "\nmessage\r\n$37\r\nlost");
+    });
+    for words in ["reap jobs", "reap --all --timeout 1"] {
+        let ended = command(&proxy.url(), words).run();
+        assert_eq!(ended.code(), 2, "{ended:?}");
+        assert!(ended.err.contains("do not come back"), "{ended:?}");
+        holder.verify(LONG).unwrap();
+    }
+}
+
+#[test]
+fn a_user_without_the_right_is_refused_and_told_of_the_remedy() {
+    needs!(ChannelRules);
+    let servers = [Server::start()];
+    add_users(&servers);
+    let url = login(&servers[0].tcp_url(), "app");
+    assert_eq!(command(&url, "reap --all --watch").code(), 77);
+    assert!(command(&url, "doctor --json").run().out.contains("reap --all --watch"));
+    let _holder = stalled_holder(&url, "jobs", "2");
+    command(&url, "run jobs true").start().await_err("reap --all --watch");
+}
+
+#[test]
+fn a_name_excludes_the_options_for_all_locks() {
+    let server = Server::start();
+    for words in [&[][..], &["--watch"], &["--watch", "jobs"], &["--all", "jobs"]] {
+        assert_eq!(portalock(&server).arg("reap").args(words).code(), 64, "{words:?}");
+    }
+}
