@@ -46,7 +46,7 @@ lint_lock_files() {
 
 lint_shellcheck() {
     local scripts
-    mapfile -t scripts < <(grep -rlE '^(#!.*sh$|# shellcheck shell=)' dev dev.d .ci packaging tests/install)
+    mapfile -t scripts < <(grep -rlE '^(#!.*sh$|# shellcheck shell=)' dev dev.d .ci packaging tests/install tests/repository)
     need shellcheck shellcheck && shellcheck "${scripts[@]}"
 }
 

@@ -82,7 +82,7 @@ fn look_at(
     let seen = ask::ask(connection, user, names)?;
     let place = connection.server().to_string();
     let mut findings = judge::judge_node(&seen);
-    findings.extend(rights::judge(&seen.rights, named, true));
+    findings.extend(rights::judge(&seen.rights, named, names));
     findings.extend(certificate::judge(&place, connection.validity()));
     let facts = facts(&seen, &findings);
     Ok(Examined { place, findings, facts })

@@ -85,7 +85,7 @@ fn examine_one(
     let seen = ask::ask(connection, user, names)?;
     let mut findings = judge::judge(&seen);
     findings.extend(key_checks);
-    findings.extend(rights::judge(&seen.rights, named, false));
+    findings.extend(rights::judge(&seen.rights, named, names));
     let server = connection.server().to_string();
     let name_server = |finding: Finding| match finding.severity {
         Severity::Fine => finding,

@@ -148,6 +148,16 @@ pub(super) fn of_master(
     Ok(Some(Finding::fine("pause", found)))
 }
 
+/// Reports the pause that `portalock holders` shows. It follows the times of the lock's own clients,
+/// of which [`of_master`] knows nothing.
+pub(super) fn of_record(name: &str, pause: Pause) -> Finding {
+    let found = format!(
+        "the server counts as a new master, and lets holders return: {name:?} is paused for up to {}",
+        span(pause.left)
+    );
+    Finding::fine("pause", found)
+}
+
 /// A finding if a member has stored a longer pause for this lock. Such a pause delays every client, with or without
 /// `reconnect`.
 pub(super) fn of_lock(name: &str, pause: Pause) -> Option<Finding> {

@@ -121,14 +121,16 @@ impl Client {
         findings.push(pause::of_next_failover(target, &lengths));
         findings.extend(pause::offer_of_max_pause(target, &lengths, &replicas));
         // The errors of the two questions about the pause are ignored. If the server cannot be used, another finding says so.
-        if has_rights {
+        let found = named.then(|| self.pause(name, limit.left()).ok()).flatten().flatten();
+        if let Some(found) = found {
+            findings.push(pause::of_record(name, found));
+            findings.extend(pause::of_lock(name, found));
+        } else if has_rights {
             let ask = |connection: &mut BlockingConnection| {
                 pause::of_master(connection, target, &names, &lengths)
             };
             findings.extend(limit.converse(self, names.slot(), ask).ok().flatten());
         }
-        let found = named.then(|| self.pause(name, limit.left()).ok()).flatten().flatten();
-        findings.extend(found.and_then(|found| pause::of_lock(name, found)));
         Ok(findings)
     }
 }
@@ -172,7 +174,7 @@ fn missing_rules(
                 format!("+{}", words[0].to_lowercase())
             }
             (Permission::NoName, Some(pattern)) if named || pattern == rule::MASTER_KEY => {
-                rule::in_topology(pattern, names.slot().is_some()).to_owned()
+                rule::for_lock(rule::in_topology(pattern, names.slot().is_some()), names)
             }
             _ => continue,
         };

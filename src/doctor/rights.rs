@@ -1,6 +1,7 @@
 //! Judges whether the user has the rights that locks need. `docs/operations.md` has the rules.
 
 use super::finding::Finding;
+use crate::protocol::Names;
 use crate::redis::resp::{Lacks, Reason, Refusal, Reply, rule};
 
 /// A right that a member needs on the server.
@@ -148,7 +149,8 @@ impl Right {
         !matches!(self, Name | List | Kill | Script | Token | Line | Slots | State)
     }
 
-    fn finding(self, standing: &Permission, named: bool, sharded: bool) -> Option<Finding> {
+    fn finding(self, standing: &Permission, named: bool, names: &Names) -> Option<Finding> {
+        let sharded = names.slot().is_some();
         let name = match self {
             Self::Token | Self::Guard => rule::KEY,
             Self::Line => rule::LINE_KEY,
@@ -178,7 +180,7 @@ impl Right {
             }
             Permission::NoName => (
                 "this user may run the command, but not with the names of this lock".to_owned(),
-                format!("ACL SETUSER … {name}"),
+                format!("ACL SETUSER … {}", rule::for_lock(name, names)),
             ),
             Permission::Refused(words) if self == Self::Script => (
                 format!("the server does not run scripts: {words}"),
@@ -203,10 +205,9 @@ impl Right {
     }
 }
 
-/// Judges all rights. `named` says whether the user has named the lock, and `sharded` whether the server is a node of a
-/// cluster.
-pub(super) fn judge(rights: &[(Right, Permission)], named: bool, sharded: bool) -> Vec<Finding> {
-    let finding = |(right, standing): &(Right, Permission)| right.finding(standing, named, sharded);
+/// Judges all rights. `named` says whether the user has named the lock.
+pub(super) fn judge(rights: &[(Right, Permission)], named: bool, names: &Names) -> Vec<Finding> {
+    let finding = |(right, standing): &(Right, Permission)| right.finding(standing, named, names);
     let missing: Vec<_> = rights.iter().filter_map(finding).collect();
     if missing.is_empty() {
         vec![Finding::fine("rights", "this user has all permissions that locks need")]
@@ -257,7 +258,11 @@ mod tests {
     }
 
     fn severities(right: Right, standing: Permission, named: bool) -> Vec<Severity> {
-        let found = judge(&[(Right::Name, Permission::Given), (right, standing)], named, false);
+        let found = judge(
+            &[(Right::Name, Permission::Given), (right, standing)],
+            named,
+            &Names::new("jobs").unwrap(),
+        );
         found.iter().map(|finding| finding.severity).collect()
     }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::ask::{Observer, accepted};
-use crate::base::error::Result;
+use crate::base::error::{Result, Status};
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{HolderId, Mode, Names, client_list};
-use crate::redis::resp::{Reason, Reply};
+use crate::redis::resp::{Reason, Reply, failure};
 
 /// A pattern that matches three helper channels of every lock: those for its line, its readers and its writers. Their names end
 /// in the numbers 1 to 3, written with 32 hex digits.
@@ -58,11 +58,18 @@ pub(super) fn subscribed_channels(
     if !in_cluster {
         observer.ask(&["CLIENT", "LIST"]);
     }
-    let beside = texts(accepted(observer.reply()?, rule)?);
-    let own = beside.iter().filter_map(|channel| Names::channel_of(channel.as_bytes()));
-    let own = own.filter_map(|channel| std::str::from_utf8(channel).ok());
+    let beside = observer.reply()?;
     // If the user may not run `CLIENT LIST`, the locks that only portalocker uses are left out.
     let list = if in_cluster { None } else { observer.reply()?.text() };
+    if beside.reason() == Some(Reason::UnknownCommand) {
+        observer.ask(&["ROLE"]);
+        if texts(observer.reply()?) == ["sentinel"] {
+            return Err(failure::of_sentinel(Status::Unsupported));
+        }
+    }
+    let beside = texts(accepted(beside, rule)?);
+    let own = beside.iter().filter_map(|channel| Names::channel_of(channel.as_bytes()));
+    let own = own.filter_map(|channel| std::str::from_utf8(channel).ok());
     let subscribed =
         list.iter().flat_map(|list| client_list::lines(list)).filter(|one| one.is_subscribed);
     let foreign = subscribed.filter_map(|one| channel_of_member(one.name));

@@ -125,6 +125,27 @@ fn the_keys_of_a_terminal_reach_the_daemon() {
 }
 
 #[test]
+fn a_resized_terminal_does_not_signal_the_daemon_but_kill_does() {
+    let server = Server::start();
+    let daemon = format!("trap 'echo resized' WINCH; {DAEMON}");
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_portalock"));
+    command.args(["--url", &server.url(), "run", "--hold-for-job", "--signal-command-only", "x"]);
+    command.args(["sh", "-c", "setsid -f sh -c \"$0\" - $$", &daemon]);
+    let mut terminal = crate::pty::Pty::start(command, 80);
+    let run = terminal.child.id().cast_signed();
+    terminal.await_shown(" runs");
+    terminal.resize(100);
+    // The first reload may overtake the terminal's signal, but the second cannot.
+    for _ in 0..2 {
+        signal(run, libc::SIGHUP);
+        terminal.await_shown("reloads");
+    }
+    assert!(!terminal.shown.contains("resized"), "{}", terminal.shown);
+    signal(run, libc::SIGWINCH);
+    terminal.await_shown("resized");
+}
+
+#[test]
 fn without_the_option_only_a_campaign_warns_of_the_daemon() {
     let server = Server::start();
     for (options, warnings) in [(&["--campaign"][..], 1), (&[], 0)] {

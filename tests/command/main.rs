@@ -12,6 +12,7 @@ mod advice;
 mod attempts;
 mod blocked;
 mod campaign;
+mod causes;
 mod command_only;
 mod compatibility;
 mod crowd;
@@ -42,6 +43,7 @@ mod pty;
 mod reap_all;
 mod recipes;
 mod release;
+mod reloads;
 mod run;
 #[cfg(target_os = "linux")]
 mod sandbox;

@@ -46,6 +46,18 @@ fn a_run_says_once_why_it_waits() {
 }
 
 #[test]
+fn the_doctor_reports_the_pause_that_holders_shows() {
+    let server = Server::start();
+    let waiter = start(&server, &format!("{LENGTHY} job true"));
+    waiter.await_err(REASON);
+    assert!(json(&server, "holders job")[0]["pause_ends_ms"].is_u64());
+    let report = json(&server, "doctor --reconnect --lock job");
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    let found = &findings.find(|finding| finding["subject"] == "pause").unwrap()["found"];
+    assert!(found.as_str().unwrap().contains("\"job\" is paused for up to 36"), "{found}");
+}
+
+#[test]
 fn the_status_line_counts_a_pause_down() {
     let server = Server::start();
     // With this parameter, as with sentinels, the first request leaves nothing for observers to see.

@@ -39,6 +39,12 @@ impl Pty {
         Self { near, child, shown: String::new(), seen: 0 }
     }
 
+    pub fn resize(&self, columns: u16) {
+        let size =
+            rustix::termios::Winsize { ws_row: 24, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
+        rustix::termios::tcsetwinsize(&self.near, size).unwrap();
+    }
+
     /// Closes the terminal.
     pub fn hang_up(&mut self) {
         self.near = File::open("/dev/null").unwrap();

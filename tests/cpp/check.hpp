@@ -28,6 +28,8 @@
             if (problem.code() != portalock::errc::wanted)                                         \
                 std::fprintf(stderr, "%s:%d: %s\n", __FILE__, __LINE__, problem.what());           \
             CHECK(problem.code() == portalock::errc::wanted);                                      \
+            const std::string said = problem.what();                                               \
+            CHECK(said.find("the lock was lost") == said.rfind("the lock was lost"));              \
         }                                                                                          \
         CHECK(threw || !"nothing was thrown: " #statement);                                        \
     } while (0)

@@ -2,6 +2,7 @@
 //! `./dev`. `./dev check` runs them.
 
 #[path = "../support/mod.rs"]
+#[macro_use]
 mod support;
 
 mod abi;
@@ -14,6 +15,8 @@ mod header;
 mod install;
 mod notices;
 mod older_library;
+#[cfg(all(feature = "command", feature = "tls"))]
+mod recipes;
 mod release;
 mod ruby;
 mod symbols;

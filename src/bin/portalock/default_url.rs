@@ -1,26 +1,47 @@
-//! The URL that applies if the user names none.
+//! The URL that applies if the user names none: the default, or that of an enclosing run. Errors
+//! say so, because the user has never written that URL.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 
 use portalock::{Error, Status};
 
 pub const DEFAULT_URL: &str = "redis://127.0.0.1:6379";
 
-static IS_USED: AtomicBool = AtomicBool::new(false);
+enum Origin {
+    Default,
+    EnclosingRun { has_password: bool },
+}
+
+static ORIGIN: OnceLock<Origin> = OnceLock::new();
 
 /// Returns the default URL, and notes for [`explain`] that this process uses it.
 pub fn choose() -> String {
-    IS_USED.store(true, Ordering::Relaxed);
+    let _ = ORIGIN.set(Origin::Default);
     DEFAULT_URL.to_owned()
 }
 
-/// The error's message. If nothing listens at the default URL, it also says where the address comes from: a user whose
-/// variable has not reached the command, as under cron or sudo, has never written that address.
-pub fn explain(error: &Error) -> String {
-    if error.status() == Status::Refused && IS_USED.load(Ordering::Relaxed) {
-        return format!(
-            "{error}; this is the default address, because neither --url nor PORTALOCK_URL is set"
-        );
+/// Notes for [`explain`] that the URL is from the environment, which an enclosing run may have set.
+pub fn note_inherited(has_password: bool) {
+    if std::env::var_os("PORTALOCK_NAME").is_some() {
+        let _ = ORIGIN.set(Origin::EnclosingRun { has_password });
     }
-    error.message().to_owned()
+}
+
+/// The error's message, and where the URL comes from if that may be the cause.
+pub fn explain(error: &Error) -> String {
+    let hint = match (ORIGIN.get(), error.status()) {
+        // Under cron or sudo, the user's variable may not have reached the command.
+        (Some(Origin::Default), Status::Refused) => {
+            "; this is the default address, because neither --url nor PORTALOCK_URL is set"
+        }
+        (Some(Origin::EnclosingRun { has_password: false }), Status::Auth) => {
+            "; the enclosing run has passed on no password: put password_file in its URL, or give \
+             it --keep-url if the password is in that URL"
+        }
+        (Some(Origin::EnclosingRun { .. }), Status::Tls) => {
+            "; the enclosing run passes on only its URL, so put TLS settings such as tls_ca_file there"
+        }
+        _ => "",
+    };
+    format!("{}{hint}", error.message())
 }

@@ -115,6 +115,13 @@ impl Inbox {
         self.asked_to_end_by
     }
 
+    /// Takes back the request to end if it was a SIGHUP that the job has outlived by this time.
+    pub fn forget_reloads(&mut self, outlived_by: Duration) {
+        if self.end_requests.were_reloads(outlived_by) {
+            self.asked_to_end_by = None;
+        }
+    }
+
     /// Whether the terminal has sent a SIGINT that the command has not handled.
     pub fn has_ctrl_c(&self) -> bool {
         self.has_ctrl_c

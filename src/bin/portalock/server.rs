@@ -10,8 +10,8 @@ use portalock::{Client, ClientOptions, MAX_TEXT_BYTES};
 
 use crate::arguments::{Arguments, Command, Doctor, Server, Tls};
 use crate::default_url::{self, DEFAULT_URL};
-use crate::exit;
 use crate::failure::Failure;
+use crate::{exit, secret};
 
 /// The variable that has the URL if no option names one.
 pub const URL_VARIABLE: &str = "PORTALOCK_URL";
@@ -49,7 +49,13 @@ fn written_url(arguments: &Arguments) -> Result<String, Failure> {
             );
             Err(Failure::new(exit::USAGE, why))
         }
-        Ok(url) => Ok(url),
+        Ok(url) => {
+            let has_file = server.password_file.is_some() || url.contains("password_file=");
+            default_url::note_inherited(
+                has_file || secret::without_password(&url).as_ref() != Some(&url),
+            );
+            Ok(url)
+        }
         Err(std::env::VarError::NotUnicode(_)) => {
             Err(Failure::new(exit::USAGE, format!("{URL_VARIABLE} is not valid UTF-8")))
         }

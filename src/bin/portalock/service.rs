@@ -43,9 +43,11 @@ pub fn names_this_process(variable: &str) -> bool {
 /// Decides which signals ask the run to end. For a service, SIGHUP usually asks for a reload instead.
 pub struct EndRequests {
     is_service: bool,
-    /// The latest SIGHUP to a service, and when it came. It was taken as a request to reload, but a SIGCONT right after it can
-    /// show that it was meant to end the run.
+    had_terminal: bool,
+    /// The latest SIGHUP, and when it came. A SIGCONT right after it can show that it was no reload.
     reload: Option<(Notice, Instant)>,
+    /// Whether a signal has come that cannot have been a reload.
+    is_final: bool,
 }
 
 impl EndRequests {
@@ -54,25 +56,46 @@ impl EndRequests {
             || names_this_process(MAIN_VARIABLE);
         // A run with a terminal is no service. Its shell may have inherited the manager's address, but SIGHUP there means that
         // the terminal is gone.
-        Self { is_service: has_manager && std::fs::File::open("/dev/tty").is_err(), reload: None }
+        let had_terminal = has_terminal();
+        Self {
+            is_service: has_manager && !had_terminal,
+            had_terminal,
+            reload: None,
+            is_final: false,
+        }
     }
 
     /// Returns the signal that asks the run to end, if there is one. Usually that is `notice` itself. For a service, SIGHUP alone
     /// asks for a reload. But if SIGCONT follows at once, before the service is ready, the SIGHUP was meant to end the run, and
     /// is returned then.
     pub fn hear(&mut self, notice: Notice) -> Option<Notice> {
-        match notice.signal {
-            Signal::HUP if self.is_service => {
+        let end = match notice.signal {
+            Signal::HUP => {
                 self.reload = Some((notice, Instant::now()));
-                None
+                self.is_final |= notice.is_from_system;
+                return (!self.is_service).then_some(notice);
             }
             // systemd with `KillSignal=SIGHUP`, and `timeout -s HUP`, both send SIGCONT after the SIGHUP that is to end the
             // run. A reload with `Type=notify-reload` may send these two signals too, but only after the job has sent
             // `READY=1`.
-            Signal::CONT if !is_ready() => {
-                self.reload.take().filter(|(_, at)| at.elapsed() < TOGETHER).map(|(hup, _)| hup)
+            Signal::CONT if !(self.is_service && is_ready()) => {
+                self.reload.filter(|(_, at)| at.elapsed() < TOGETHER).map(|(hup, _)| hup)
             }
             _ => notice.is_end().then_some(notice),
-        }
+        };
+        self.is_final |= end.is_some();
+        end
     }
+
+    /// Whether only SIGHUP has asked the run to end, the latest at least this long ago. A shell that
+    /// loses its terminal sends SIGHUP as `kill` does, so the terminal has to be there still.
+    pub fn were_reloads(&self, age: Duration) -> bool {
+        !self.is_final
+            && self.reload.is_some_and(|(_, at)| at.elapsed() >= age)
+            && has_terminal() == self.had_terminal
+    }
+}
+
+fn has_terminal() -> bool {
+    std::fs::File::open("/dev/tty").is_ok()
 }

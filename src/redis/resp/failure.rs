@@ -4,6 +4,22 @@ use super::login::Login;
 use super::refusal::{Lacks, Reason, Refusal};
 use super::rule;
 use crate::base::error::{Cause, Error, Status};
+use crate::protocol::Names;
+
+/// Puts the lock's name into the missing rule, if the error names one.
+pub(crate) fn of_lock(error: Error, names: &Names) -> Error {
+    let Some(at) = error.message().rfind("(missing rule: ") else { return error };
+    let (words, rules) = error.message().split_at(at);
+    let text = format!("{words}{}", rule::for_lock(rules, names));
+    Error::new(error.status(), text).caused_by(error.cause())
+}
+
+/// The error for a sentinel that is asked about locks.
+pub(crate) fn of_sentinel(status: Status) -> Error {
+    let text = "the server is a sentinel, and locks need the master; use \
+                redis-sentinel://HOST:PORT/MASTER";
+    Error::new(status, text)
+}
 
 /// The error for a command that has to succeed. `command` is the ACL rule for the command, and `names` the pattern for its keys
 /// or channels.

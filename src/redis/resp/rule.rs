@@ -1,5 +1,8 @@
 //! The ACL rules that a user needs.
 
+use crate::protocol::Names;
+use crate::protocol::shape::Role;
+
 pub(crate) const SUBSCRIBE: &str = "+subscribe";
 pub(crate) const UNSUBSCRIBE: &str = "+unsubscribe";
 pub(crate) const PUBLISH: &str = "+publish";
@@ -52,6 +55,24 @@ const IN_CLUSTER: [(&str, &str); 9] = [
     (KEY, "~{NAME*}~fence"),
     (LINE_KEY, "~{NAME*}~lock-line"),
 ];
+
+/// Puts a lock's name into rules, as a pattern. An inner lock gets the name of its semaphore.
+pub(crate) fn for_lock(rules: &str, names: &Names) -> String {
+    let whole = Role::of(names).map(|(_, whole)| whole);
+    let names = whole.as_ref().unwrap_or(names);
+    let mut pattern = String::new();
+    for c in names.channel().chars() {
+        match c {
+            '*' | '?' | '[' | ']' | '\\' => pattern.extend(['\\', c]),
+            // A rule cannot have white space.
+            c if c == ' ' || c.is_ascii_control() => pattern.push('?'),
+            c => pattern.push(c),
+        }
+    }
+    // A name with a hash tag of its own gets no further one in a cluster.
+    let stem = if names.events().ends_with("-lock-events") { "NAME*-" } else { "{NAME*}~" };
+    rules.replace("{NAME*}~", stem).replace("NAME", &pattern)
+}
 
 /// A rule for one server, or for a cluster.
 pub(crate) fn in_topology(rule: &'static str, in_cluster: bool) -> &'static str {

@@ -19,8 +19,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
 use crate::protocol::Names;
 use crate::redis::resp::{
-    Commands, Expect, NodeQuestions, Reason, Refusal, RoleQuestion, hello, members_of, refusal,
-    rule, text_of, writer,
+    Commands, Expect, NodeQuestions, Reason, Refusal, RoleQuestion, failure, hello, members_of,
+    refusal, rule, text_of, writer,
 };
 
 /// The role is not asked for again within this time. A reply takes about as long to cross a network, so a new one would not be
@@ -35,6 +35,7 @@ pub(super) struct RoleWatch {
     /// Whether the server has to be a master. A connection that is not for locks may lead to any server.
     is_on: bool,
     pub(super) only_observes: bool,
+    is_sentinel: bool,
     /// The command by which the server has shown its role at the login, if any. Later checks use the same one.
     question: Option<RoleQuestion>,
     /// Whether the server may refuse to tell its role. A write then has to show whether it is a replica.
@@ -65,6 +66,7 @@ impl RoleWatch {
         Self {
             is_on: server.has_to_be_master(),
             only_observes: false,
+            is_sentinel: false,
             question: None,
             // With RESP3 the login itself fails if the server refuses `HELLO`.
             may_refuse: server.version().is_resp2(),
@@ -149,6 +151,13 @@ impl RoleWatch {
 
     /// Fails if a reply shows that the server must not grant locks.
     pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> Result<()> {
+        if expect == Expect::Hello {
+            self.is_sentinel = hello::field(reply, "mode").is_some_and(|mode| mode == "sentinel");
+        }
+        // A login that selects a database is not meant for a sentinel either.
+        if self.is_sentinel && (self.is_on || expect == Expect::Login) {
+            return Err(failure::of_sentinel(Status::Unsupported));
+        }
         match (expect, &mut self.node) {
             (Expect::NodeId, Some(node)) => node.read_id(reply),
             _ if !self.is_on => Ok(()),
@@ -232,6 +241,7 @@ fn is_read_only(reply: &Value) -> bool {
 /// name service have not noticed the failover yet.
 fn not_the_master(role: &str, mode: Option<&str>) -> Error {
     let what = match role {
+        "sentinel" => return failure::of_sentinel(Status::Server),
         "replica" | "slave" => "is a replica".to_owned(),
         role => format!("has the role {}", refusal::clean(role)),
     };

@@ -223,9 +223,11 @@ impl Setup {
     }
 }
 
-/// The end of the error message for a user who lacks this rule.
-fn named(rule: &str) -> String {
-    format!("(missing rule: {})", rule.replace("jobs", "NAME"))
+/// Whether an error names this rule as missing, with the lock's name in place of `jobs`.
+fn names_rule(said: &str, rule: &str) -> bool {
+    let (start, end) = rule.split_at(rule.find('*').unwrap_or(0));
+    let named = said.split_once(&format!("(missing rule: {start}"));
+    named.is_some_and(|(_, rest)| rest.ends_with(&format!("{end})")))
 }
 
 /// The steps that fail for a user with these rules, by status, as in the table of effects. Also checks
@@ -245,7 +247,7 @@ fn failed_steps(words: &[&str], lacking: Option<&str>) -> Vec<(String, Vec<&'sta
                 "PL_TIMEOUT" => {
                     said.contains(&format!("refuses what the rule {rule} allows: NOPERM"))
                 }
-                _ => said.ends_with(&named(rule)),
+                _ => names_rule(&said, rule),
             });
             assert!(told, "the error of {step} does not name {lacking:?}: {said}");
         }

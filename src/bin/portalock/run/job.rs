@@ -149,7 +149,11 @@ impl<'a> Job<'a> {
     /// Passes a signal on after the end of the command. A daemon has left the terminal's session, so a key does not reach it.
     pub fn pass_on_to_remaining(&self, notice: Notice) {
         if self.is_from_terminal(notice) {
-            self.signal_where(notice.signal, |one, own| !one.shares_group_with(own));
+            self.signal_where(notice.signal, |one, own| {
+                // A daemon has no window. nginx and Unicorn take WINCH as an order to stop working.
+                let is_meant = notice.signal != Signal::WINCH || one.session == own.session;
+                is_meant && !one.shares_group_with(own)
+            });
         } else if self.signal_command_only {
             // The guard has adopted the command's successor, but not the workers that the successor has started.
             self.signal_where(notice.signal, |one, _| one.is_child_of(self.guard.pid));

@@ -108,13 +108,13 @@ impl<'a> Watch<'a> {
                 match news {
                     News::Signal(notice) if self.is_late(notice) => self.late_signals.push(notice),
                     News::Signal(notice) => self.signalled(notice),
-                    News::Lost(loss) => self.lost(loss.reason, &loss.message),
+                    News::Lost(loss) => self.lost(loss.reason, &loss.message, inbox),
                     _ => {}
                 }
             }
             if let Some(why) = self.limit.and_then(JobLimit::loss) {
                 self.limit = None;
-                self.lost(LossReason::Evicted, &why);
+                self.lost(LossReason::Evicted, &why, inbox);
             }
             if matches!(change, Some(StateChange::Ended(status)) if status.signal() != Some(libc::SIGINT))
             {
@@ -229,9 +229,12 @@ impl<'a> Watch<'a> {
         stop_here();
     }
 
-    fn lost(&mut self, reason: LossReason, why: &str) {
+    fn lost(&mut self, reason: LossReason, why: &str, inbox: &mut Inbox) {
         if std::mem::replace(&mut self.lost, true) {
             return;
+        }
+        if self.arguments.campaign && !matches!(self.phase, Phase::Ending { .. }) {
+            inbox.forget_reloads(self.deadline.grace);
         }
         self.deadline.look();
         // After an eviction, or the loss of a permit or of one lock of a set, other clients can get the lock one grace from
@@ -297,7 +300,10 @@ impl<'a> Watch<'a> {
             && (!self.is_ended_by_loss() || self.has_spared_rest)
             && self.job.has_remaining()
         {
-            self.job.end_remaining(passed_on);
+            // After a loss, an earlier HUP or QUIT is no reason to spare a helper.
+            let has_asked_rest =
+                |notice: &Notice| !self.has_spared_rest || is_for_all(notice.signal);
+            self.job.end_remaining(passed_on.filter(has_asked_rest));
         }
         if self.arguments.on_lost.kills() {
             self.kill_by(Instant::now() + self.deadline.grace);
