@@ -61,6 +61,8 @@ end
 
 # A model whose +find+ reads the replica of shard two, which never catches up, and selects a further column.
 class ReplicatedAccount < Account
+  attribute :fee, :integer
+
   def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { select("*, 0 AS fee").find(id) }
 
   def total = super - fee

@@ -64,7 +64,7 @@ module Portalock
       return shard.visit { reload_unscoped(copy) } if shard
 
       Log.once([@record.class.name, :find], format(UNKNOWN_SHARD, @record.class))
-      copy && reload_with { copy }
+      reload_with { copy } if copy && log.pools.any? # A cached copy may be older than the record.
     end
 
     def locate(id)
@@ -87,7 +87,7 @@ module Portalock
 
     def add_columns(fresh, copy)
       to, from = [fresh, copy].map { |record| record.instance_variable_get(:@attributes) }
-      (from.keys - to.keys).each { |name| to[name] = from[name] }
+      (from.keys - fresh.class.column_names).each { |name| to[name] = from[name] }
     end
 
     # Calls the record's +reload+, with the block in place of the query. The object stays the same, so a callback that
