@@ -53,6 +53,25 @@ pub(crate) fn sockets() -> MutexGuard<'static, Vec<RawFd>> {
     lock(&SOCKETS)
 }
 
+/// Returns the list with room for two more sockets. It must not allocate while it is locked: a fork
+/// may have locked the program's allocator, and be waiting for the list.
+pub(crate) fn sockets_with_room() -> MutexGuard<'static, Vec<RawFd>> {
+    loop {
+        let list = sockets();
+        let needed = list.len() + 2;
+        if needed <= list.capacity() {
+            return list;
+        }
+        drop(list);
+        let mut larger = Vec::with_capacity(needed * 2);
+        let mut list = sockets();
+        if list.capacity() < larger.capacity() {
+            larger.extend_from_slice(&list);
+            std::mem::swap(&mut *list, &mut larger);
+        }
+    }
+}
+
 /// Delays forks while it exists, for at most `LOOKUP_TIME` from its beginning. The system's resolver has mutexes that a fork does
 /// not reset. If one of them is locked during the fork, the child hangs in its first look-up.
 pub(crate) struct RunningLookup(());

@@ -8,7 +8,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use socket2::{Domain, Socket, Type};
 
 use crate::base::descriptors::above_standard_streams;
-use crate::base::fork::{Generation, sockets};
+use crate::base::fork::{Generation, sockets, sockets_with_room};
 
 /// A socket of this process. A forked child closes its copy through the list of [`sockets`]. Dropping this value in the child
 /// does nothing, because the descriptor's number may belong to another file by then.
@@ -20,7 +20,7 @@ pub struct OwnSocket {
 impl OwnSocket {
     /// Opens a socket and adds it to the list. The list stays locked in between, so that no fork can miss the socket.
     pub(super) fn open(domain: Domain) -> io::Result<Self> {
-        let mut sockets = sockets();
+        let mut sockets = sockets_with_room();
         let socket = Socket::new(domain, Type::STREAM, None).and_then(above_standard_streams)?;
         let socket = ManuallyDrop::new(socket);
         sockets.push(socket.as_raw_fd());
@@ -29,7 +29,7 @@ impl OwnSocket {
 
     /// Opens two sockets that are connected with each other.
     pub(crate) fn pair() -> io::Result<(Self, Self)> {
-        let mut sockets = sockets();
+        let mut sockets = sockets_with_room();
         let (one, other) = Socket::pair(Domain::UNIX, Type::STREAM, None)?;
         let (one, other) = (above_standard_streams(one)?, above_standard_streams(other)?);
         let generation = Generation::now();
