@@ -367,6 +367,10 @@ public:
             return;
         const char *message = error_ ? pl_error_message(error_) : text_ ? text_ : error_category::text(status_);
 #ifdef PORTALOCK_HAS_EXCEPTIONS
+        // std::system_error adds the text of the code, which has these words too.
+        const std::string repeated = "the lock was lost: ";
+        if (status_ == PL_LOST && std::string(message).compare(0, repeated.size(), repeated) == 0)
+            message += repeated.size();
         throw error(code_of(status_), message, retryable());
 #else
         std::fprintf(stderr, "portalock: %s (%s)\n", message, pl_status_name(status_));

@@ -43,6 +43,7 @@ pub use master_check::MasterCheck;
 pub(crate) use master_check::RefusingMaster;
 pub(crate) use membership::Membership;
 pub(crate) use request::{Ended, Request};
+pub(crate) use scouts::Alternatives;
 pub use scouts::{Errand, Mission, Occasion, ReapListener, Scouts};
 pub(crate) use session::Session;
 pub use usage::{Comeback, HoldKind, Usage};

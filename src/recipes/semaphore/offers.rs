@@ -81,12 +81,15 @@ pub(super) struct Offers {
     declined: u32,
     /// Whether the server has chosen this waiter to check the holders of the slots.
     pub(super) has_to_check: bool,
+    /// How long the server took to answer the latest draw.
+    pub(super) round_trip: Duration,
 }
 
 /// A waiter's place in the queue for offers. It is lost when the connection on which it was drawn ends.
 struct Ticket {
     queue: OfferQueue,
     mailbox: Mailbox,
+    asked_at: Instant,
     /// The ticket's number. `None` until the server has answered the request for a ticket.
     number: Option<u64>,
     /// When the latest run of the script was answered. `None` while an answer is outstanding.
@@ -120,6 +123,7 @@ impl Offers {
             calls_left: config.permits().min(FIRST_CALLS),
             declined: 0,
             has_to_check: false,
+            round_trip: Duration::ZERO,
         }
     }
 
@@ -172,6 +176,7 @@ impl Offers {
                     ticket.offer = ticket.offer.or((slot < config.permits()).then_some(slot));
                 }
                 Response::Offers(OfferNews::Drawn(number)) => {
+                    self.round_trip = now - ticket.asked_at;
                     ticket.number = Some(number);
                     ticket.answered_at = Some(now);
                     ticket.enters_at = Some(now);
@@ -306,6 +311,7 @@ impl Ticket {
         let mut ticket = Self {
             queue,
             mailbox,
+            asked_at: parts.now(),
             number,
             answered_at,
             enters_at,

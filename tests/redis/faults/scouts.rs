@@ -178,3 +178,22 @@ fn a_timeout_behind_a_holder_that_has_stalled_names_the_silence() {
         assert!(error.message().contains("not answer"), "{error}");
     });
 }
+
+#[test]
+fn clients_that_end_with_their_request_get_back_the_permit_of_a_stalled_holder() {
+    let server = Server::start();
+    let permit = |url: &str| client(url).semaphore("gpu", 3, LockOptions::new()).unwrap();
+    let proxy = Proxy::before(server.port());
+    let holder = permit(&proxy.url());
+    holder.acquire(Wait::Forever).unwrap();
+    let name = holder.client_name().unwrap();
+    proxy.hold();
+    side_by_side(&[(); 5], |(), _| {
+        assert!(wait_until(LONG * 2, || {
+            let own = permit(&server.url());
+            own.acquire(Wait::For(LONG)).unwrap();
+            std::thread::sleep(ms(30));
+            !server.client_names().contains(&name)
+        }));
+    });
+}

@@ -161,3 +161,13 @@ fn the_scout_of_a_reader_leaves_a_frozen_reader_alone() {
     assert!(world.parts.iter().any(|part| part.machine.settings().mission.is_some()));
     assert_eq!((world.judge.violation, world.reaps), (None, Vec::new()));
 }
+
+#[test]
+fn cancelled_requests_leave_a_frozen_holder_alone_while_a_permit_is_free() {
+    let mut plan = sparse_cancels_until(FOR_EVER, SEMAPHORE);
+    plan.roles.remove(0);
+    for role in &mut plan.roles[3..] {
+        role.pace = role.pace.map(|pace| Pace { cancel_after: Some(20 * MS), ..pace });
+    }
+    assert_eq!(time_to_reap(plan, 20 * SECOND), None);
+}

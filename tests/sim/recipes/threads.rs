@@ -351,6 +351,10 @@ impl Parts for Composite<'_> {
         built.filter_map(|part| parts[*part].machine.take_errand(failure)).collect()
     }
 
+    fn are_scouts_out(&self, errand: &Errand) -> bool {
+        self.world.hosts[self.world.plan.roles[self.thread].host].scouts.are_out(errand)
+    }
+
     fn send_scouts(&mut self, errands: Vec<Errand>, occasion: Occasion) {
         let host = self.world.plan.roles[self.thread].host;
         let now = self.now();
