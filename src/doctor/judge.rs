@@ -345,6 +345,7 @@ mod tests {
 
     fn seen() -> ServerInfo {
         ServerInfo {
+            may_hide_shards: false,
             hello: map(&HELLO),
             info: Ok(info_fields(INFO)),
             config: Ok(map(&CONFIG)),

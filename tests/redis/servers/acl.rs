@@ -392,7 +392,7 @@ fn another_database_needs_the_select_rule() {
         let url = format!("{}/1", Setup::url(&setup.server, "portalock"));
         let elsewhere = client(&url);
         let outcome = lock(&elsewhere, "jobs").acquire(Wait::For(LONG));
-        let named = |error: &Error| error.message().ends_with(&named("+select"));
+        let named = |error: &Error| names_rule(error.message(), "+select");
         assert!(outcome.as_ref().err().is_none_or(named), "{outcome:?}");
         assert_eq!(outcome.err().map(|error| error.status()), expected);
         words.push("+select");

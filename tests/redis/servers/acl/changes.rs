@@ -2,7 +2,7 @@
 
 use portalock::{Error, Lock, Mode, Status, Wait};
 
-use super::{Setup, documented_user, named};
+use super::{Setup, documented_user, names_rule};
 use crate::support::timing::at_most;
 use crate::support::wait_until;
 use crate::{LONG, failure, lock, lone_lock, ms, status, wait};
@@ -45,7 +45,7 @@ impl Setup {
 
 fn assert_denied(error: &Error, rule: &str) {
     assert_eq!(error.status(), Status::Denied, "{error}");
-    assert!(error.message().ends_with(&named(rule)), "{error}");
+    assert!(names_rule(error.message(), rule), "{error}");
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn a_holder_without_publish_loses_its_lock_at_the_next_check() {
     setup.change("-publish");
     let error = holder.verify(LONG).unwrap_err();
     assert_eq!(error.status(), Status::Lost, "{error}");
-    assert!(error.message().ends_with(&named("+publish")), "{error}");
+    assert!(names_rule(error.message(), "+publish"), "{error}");
     assert!(setup.is_free_for_another());
 }
 
