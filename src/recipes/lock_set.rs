@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::LockOptions;
+use crate::connection::session::Errand;
 use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe};
 use crate::protocol::{Mode, Names};
 
@@ -130,6 +131,19 @@ impl Recipe for InOrder {
     fn restart(&mut self, _: &mut dyn Parts) {
         self.step = Step::Start;
         self.insists_until = None;
+    }
+
+    /// In a flood of cancels, each request can end while it still joins an earlier lock. A timeout
+    /// allows the time for that.
+    fn unreached(&self, parts: &mut dyn Parts, why: Status) -> Vec<Errand> {
+        match &self.step {
+            Step::Taking(batch)
+                if why == Status::Cancelled && !parts.wait_status(batch.next).is_blocked() =>
+            {
+                parts.errands_among(batch.next + 1..self.count)
+            }
+            _ => Vec::new(),
+        }
     }
 
     fn advance(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>> {

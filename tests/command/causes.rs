@@ -20,7 +20,7 @@ fn a_plain_url_of_a_sentinel_is_named_as_such() {
     let estate = Estate::start();
     for rest in ["", "/1", "?protocol=resp2"] {
         let url = format!("redis://127.0.0.1:{}{rest}", estate.sentinels[0].port());
-        for words in [&["run", "x", "true"][..], &["holders", "x"], &["list"]] {
+        for words in [&["run", "-n", "x", "true"][..], &["holders", "x"], &["list"]] {
             let ended = portalock(&estate.servers[0]).args(&["--url", &url]).args(words).run();
             assert!(ended.err.contains("is a sentinel"), "{url} {words:?}: {ended:?}");
             assert_eq!(ended.err.lines().count(), 1, "{ended:?}");

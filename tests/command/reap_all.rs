@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portalock::{Lock, LockOptions, Wait};
+use portalock::{Lock, Wait};
 
 use crate::acl::{apply_rule, login};
 use crate::portalock;
@@ -40,7 +40,7 @@ fn stalled_holder(url: &str, name: &str, session: &str) -> Running {
 
 fn waiter(url: &str, name: &str) -> Lock {
     let waiter = lone_lock(&login(url, "app"), name);
-    waiter.start_acquire(None, Wait::Forever, None).unwrap();
+    waiter.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
     waiter
 }
 
@@ -141,9 +141,7 @@ fn a_watch_serves_all_masters_of_a_cluster() {
 #[test]
 fn nobody_is_reaped_through_a_proxy_that_loses_messages() {
     let server = Server::start();
-    let mut options = LockOptions::new();
-    options.unavailable_timeout(LONG).unwrap();
-    let holder = client(&server.url()).lock("jobs", options).unwrap();
+    let holder = lone_lock(&server.url(), "jobs");
     holder.try_acquire().unwrap();
     // Each message arrives as if from a channel that nobody listens to.
     let proxy = Proxy::editing(server.port(), |piece| {

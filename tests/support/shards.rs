@@ -120,6 +120,8 @@ impl Relay {
             ["SCAN", _, "MATCH", pattern, ..] => {
                 format!("*2\r\n{}{}", bulk("0"), self.of_all_shards(&["KEYS", pattern])?)
             }
+            // A transaction would hold back the `ECHO`.
+            ["MULTI"] => "-ERR unknown command\r\n".to_owned(),
             _ if self.front == Front::Standalone => return None,
             ["HELLO", ..] => "%4\r\n+server\r\n+redis\r\n+proto\r\n:3\r\n\
                               +mode\r\n+cluster\r\n+role\r\n+master\r\n"

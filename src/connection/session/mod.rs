@@ -21,6 +21,7 @@ mod grace;
 mod inquiries;
 mod leftovers;
 mod list_cache;
+mod mandate;
 mod master_check;
 mod membership;
 mod request;

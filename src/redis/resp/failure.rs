@@ -16,8 +16,8 @@ pub(crate) fn of_lock(error: Error, names: &Names) -> Error {
 
 /// The error for a sentinel that is asked about locks.
 pub(crate) fn of_sentinel(status: Status) -> Error {
-    let text = "the server is a sentinel, and locks need the master; use \
-                redis-sentinel://HOST:PORT/MASTER";
+    let text = "the server is a sentinel, and locks need the master; use a URL with the scheme \
+                redis-sentinel";
     Error::new(status, text)
 }
 

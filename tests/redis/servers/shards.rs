@@ -28,7 +28,9 @@ fn readers_of_several_slots_wait_for_their_writers_on_a_shared_connection() {
         for (writer, reader) in writers.iter().zip(&readers) {
             writer.try_acquire().unwrap();
             assert_eq!(status(reader.try_acquire_shared()), Status::Locked);
-            reader.start_acquire(Some(Mode::Shared), Wait::Forever, None).unwrap();
+            reader
+                .start_acquire(Some(Mode::Shared), Wait::Forever, Some(Box::new(|_| ())))
+                .unwrap();
         }
         assert!(!wait_until(ms(500), || readers.iter().any(|reader| reader.is_held())));
         drop(writers);
@@ -37,7 +39,7 @@ fn readers_of_several_slots_wait_for_their_writers_on_a_shared_connection() {
 }
 
 #[test]
-fn a_line_of_writers_is_served_in_order() {
+fn a_long_line_of_writers_is_served_in_order() {
     needs!(ShardedPubsub, Resp3);
     behind_both_fronts(|url| come_in_order(url, &lone_locks(url, "{a}line", 9)));
 }
@@ -60,7 +62,11 @@ fn semaphores_sets_and_periods_work_and_are_listed() {
         let listed = client(url).list("*x-*", LONG).unwrap();
         for name in ["{a}x-period", "{a}x-gpu", "{a}x-set", "{b}x-set"] {
             assert!(listed.iter().any(|lock| lock.name == name), "{name}");
-            assert_eq!(client(url).holders(name, LONG).unwrap().len(), 1, "{name}");
+            assert_eq!(
+                client(url).view(name, None, LONG).unwrap().known.members.len(),
+                1,
+                "{name}"
+            );
         }
         for rival in &rivals {
             assert_eq!(status(rival.try_acquire()), Status::Locked);

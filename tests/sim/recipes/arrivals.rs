@@ -50,7 +50,7 @@ fn an_overloaded_semaphore_gets_back_the_permits_of_the_dead_and_recovers() {
     ]) {
         let plan = Plan { end: death + 20 * SECOND, ..dead_permits(seed, patience, rate, death) };
         // A light load leaves some slots unused, although they are free.
-        let mut world = reclaim(plan, if rate < 60 { 8 } else { 12 });
+        let mut world = reclaim(plan, if rate < 60 { 4 } else { 12 });
         assert_eq!(world.judge.violation, None, "seed {seed}");
         println!("{patience:?}, {rate} a second: {} ms", (world.now - death) / MS);
         let from = world.now + 6 * SECOND;
