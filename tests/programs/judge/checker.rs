@@ -8,6 +8,8 @@ use super::script::{End, GRACE, PATIENT, Script, Wait};
 const JOINABLE: Time = 1_000 * MS;
 /// A release or a cancel may return before the server knows of it, and an acquire may reach the server late.
 const UNDER_WAY: Time = 1_000 * MS;
+/// More than a busy machine delays a timeout or a cancel.
+const LATE: Time = 5_000 * MS;
 /// Each earlier thread of the same object may have a turn, and the rival one after each of them. A thread that hands its reads
 /// on may begin eight more.
 const MOST_OVERTAKERS: usize = 12;
@@ -77,6 +79,7 @@ impl<'a> Checker<'a> {
         checker.check_handles();
         checker.check_refusals();
         checker.check_turns();
+        checker.check_ends_of_waits();
         checker.faults
     }
 
@@ -261,6 +264,20 @@ impl<'a> Checker<'a> {
             if !is_right {
                 let (number, status) = (attempt.number, &attempt.answer.status);
                 self.faults.push(format!("step {number} is refused without a reason: {status}"));
+            }
+        }
+    }
+
+    /// A timeout or a cancel has to end an acquire while the holder still holds.
+    fn check_ends_of_waits(&mut self) {
+        for waiter in self.attempts {
+            let (Wait::Timeout(time) | Wait::CancelAfter(time)) = waiter.step.wait else {
+                continue;
+            };
+            let overtime = waiter.asked + time * MS + LATE..=waiter.answer.at;
+            if self.attempts.iter().filter_map(|one| one.releases).any(|at| overtime.contains(&at))
+            {
+                self.faults.push(format!("step {} waits until a release", waiter.number));
             }
         }
     }

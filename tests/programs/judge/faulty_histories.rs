@@ -2,7 +2,7 @@
 
 use super::checker::{Checker, Language};
 use super::history;
-use super::script::{End, Script, Step};
+use super::script::{End, Script, Step, Wait};
 
 const RIVAL: Step = Step { thread: 9, is_rival: true, ..Step::WRITE };
 const SECOND_READ: Step = Step { thread: 1, ..Step::READ };
@@ -99,4 +99,18 @@ fn a_handle_that_reaches_a_later_hold_is_a_fault() {
     let expected =
         ["the handle of step 0 releases twice", "the handle of step 0 gives another token"];
     assert_eq!(faults(Language::Ruby, &script, &events), expected);
+}
+
+#[test]
+fn a_timeout_or_a_cancel_that_waits_for_the_release_is_a_fault() {
+    for (wait, status) in [(Wait::Timeout(200), "timeout"), (Wait::CancelAfter(200), "cancelled")] {
+        let script =
+            Script { steps: vec![Step::WRITE, Step { wait, ..RIVAL }], ..Script::default() };
+        let ended_at = |time| works(0, 0, 8_000) + &format!("1 500 asks, 1 {time} answer {status}");
+        assert_eq!(
+            faults(Language::Go, &script, &ended_at(8_001)),
+            ["step 1 waits until a release"]
+        );
+        assert!(faults(Language::Go, &script, &ended_at(7_999)).is_empty());
+    }
 }

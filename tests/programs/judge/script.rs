@@ -88,6 +88,7 @@ impl Script {
             steps: Vec::new(),
         };
         match seed % 4 {
+            _ if seed % 16 == 15 => script.add_long_hold(seed / 16 % 2 == 1),
             0 => script.add_stream(&mut dice, if readers_join { 72 } else { 24 }),
             1 => script.add_threads(&mut dice, false),
             _ => script.add_threads(&mut dice, true),
@@ -125,6 +126,19 @@ impl Script {
         }
         let thread = self.threads();
         self.steps.push(Step { thread, pause: 300, is_rival: !dice.one_in(3), ..Step::WRITE });
+    }
+
+    /// Adds a hold that lasts far longer than the acquires behind it are meant to wait.
+    fn add_long_hold(&mut self, is_rival: bool) {
+        self.limit = None;
+        self.fails_when_locked = false;
+        self.steps.push(Step { is_rival, work: 8_000, ..Step::WRITE });
+        for wait in [Wait::Timeout(200), Wait::CancelAfter(200)] {
+            for writes in [false, true] {
+                let thread = self.threads();
+                self.steps.push(Step { thread, pause: 500, wait, writes, ..Step::WRITE });
+            }
+        }
     }
 
     /// Adds threads with random steps. The last of them is the rival.

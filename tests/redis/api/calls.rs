@@ -124,6 +124,20 @@ fn a_wait_can_be_cancelled_from_another_thread() {
 #[test]
 fn dropping_a_held_lock_frees_it_at_once() {
     let server = Server::start();
+    let client = client(&server.url());
+    let dropped = client.lock("dropped", LockOptions::new()).unwrap();
+    let mut observer = server.connection();
+    dropped.acquire(Wait::For(LONG)).unwrap();
+    drop(dropped);
+    // The leave is in the server's socket by now, so it runs in the same turn as this command at the
+    // latest. With RESP2 it can follow a reply.
+    redis::cmd("PING").exec(&mut observer).unwrap();
+    assert!(server.connections_per_member() == 2 || server.members("dropped") == 0);
+}
+
+#[test]
+fn the_waiter_follows_a_dropped_holder() {
+    let server = Server::start();
     let holder = lone_lock(&server.url(), "jobs");
     let waiter = lone_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();

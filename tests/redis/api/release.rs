@@ -4,10 +4,10 @@ mod holds;
 
 use std::time::{Duration, Instant};
 
-use portalock::{Lock, LossReason, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, Lock, LockOptions, LossReason, Mode, Status, Wait};
 
 use crate::support::locks::{spawn_waiter, unchecked_lock, waiting_in, watch};
-use crate::support::proxy::Proxy;
+use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -25,6 +25,7 @@ const UNAVAILABLE: Duration = ms(1_000);
 /// After half of the `unavailable_timeout` without a message, a release has to ask the server. This
 /// is a little more.
 const QUIET: Duration = ms(600);
+const MINUTES: Duration = ms(300_000);
 
 fn slow_path(server: &Server) -> Proxy {
     Proxy::far(server.port(), TRIP)
@@ -103,22 +104,43 @@ fn over_a_slow_path(act: impl FnOnce(&Server, Lock)) {
     act(&server, lock);
 }
 
+/// Passes `act` a held lock whose replies are held back. A call that waits for one takes minutes.
+fn without_replies(unavailable: Duration, act: impl FnOnce(&Server, &Lock, &Proxy)) {
+    let server = Server::start();
+    let path = Proxy::before(server.port());
+    let mut options = LockOptions::new();
+    options.session_timeout(MINUTES).unwrap().unavailable_timeout(unavailable).unwrap();
+    let mut of_client = ClientOptions::new();
+    of_client.connect_timeout(MINUTES).unwrap();
+    let lock = Client::new(&path.url(), of_client).unwrap().lock("jobs", options).unwrap();
+    lock.acquire(Wait::For(LONG)).unwrap();
+    lock.verify(LONG).unwrap();
+    path.hold_back(&[Direction::ToClient]);
+    act(&server, &lock, &path);
+}
+
+fn assert_returns_without_a_reply(path: &Proxy, call: impl FnOnce() + Send) {
+    std::thread::scope(|scope| {
+        let call = scope.spawn(call);
+        if !wait_until(LONG, || call.is_finished()) {
+            path.resume();
+            panic!("the call waits for the server");
+        }
+    });
+}
+
 fn a_release_of_a_verified_lock_does_not_wait() {
-    over_a_slow_path(|server, lock| {
-        lock.verify(LONG).unwrap();
-        let (released, took) = span_of(|| lock.release());
-        released.unwrap();
-        assert!(took < at_most(TRIP / 2), "{took:?}");
-        assert!(wait_until(soon(), || server.members("jobs") == 0));
+    without_replies(MINUTES, |server, lock, path| {
+        assert_returns_without_a_reply(path, || lock.release().unwrap());
+        assert!(wait_until(LONG, || server.members("jobs") == 0));
     });
 }
 
 fn a_check_of_a_verified_lock_does_not_wait() {
+    without_replies(MINUTES, |_, lock, path| {
+        assert_returns_without_a_reply(path, || lock.check().unwrap());
+    });
     over_a_slow_path(|_, lock| {
-        lock.verify(LONG).unwrap();
-        let (held, took) = span_of(|| lock.check());
-        held.unwrap();
-        assert!(took < at_most(TRIP / 2), "{took:?}");
         std::thread::sleep(QUIET);
         let (held, took) = span_of(|| lock.check());
         held.unwrap();
@@ -127,17 +149,16 @@ fn a_check_of_a_verified_lock_does_not_wait() {
 }
 
 fn a_release_after_a_silence_frees_the_lock_before_it_waits() {
-    over_a_slow_path(|server, lock| {
+    without_replies(UNAVAILABLE, |server, lock, path| {
         std::thread::sleep(QUIET);
-        let begun = Instant::now();
         std::thread::scope(|scope| {
             let release = scope.spawn(|| lock.release());
-            assert!(wait_until(soon(), || server.members("jobs") == 0));
-            let freed = begun.elapsed();
+            let is_freed = wait_until(LONG, || server.members("jobs") == 0);
+            let waits = !wait_until(TRIP, || release.is_finished());
+            path.resume();
             release.join().unwrap().unwrap();
-            let took = begun.elapsed();
-            assert!(freed < at_most(TRIP), "the release asked before it freed the lock: {freed:?}");
-            assert!(took >= TRIP && took < at_most(TRIP * 4), "{took:?}");
+            assert!(is_freed, "the release asked before it freed the lock");
+            assert!(waits);
         });
         lock.acquire(wait(5_000)).unwrap();
     });
@@ -233,15 +254,10 @@ fn a_release_that_may_not_wait_keeps_the_connection() {
 }
 
 fn closing_a_lock_does_not_wait() {
-    with_an_unreported_loss(|lock, path| {
-        let other = lone_lock(&path.url(), "other");
-        path.resume();
-        other.acquire(wait(5_000)).unwrap();
-        path.hold();
+    without_replies(UNAVAILABLE, |server, lock, path| {
         std::thread::sleep(QUIET);
-        let ((), took) = span_of(|| other.close());
-        assert!(took < at_most(ms(300)), "{took:?}");
-        let _ = lock.release_wait(ms(0));
+        assert_returns_without_a_reply(path, || lock.close());
+        assert!(wait_until(LONG, || server.members("jobs") == 0));
     });
 }
 

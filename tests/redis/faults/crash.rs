@@ -13,6 +13,8 @@ use crate::{LONG, client, ms, soon, wait};
 
 const KILLS: usize = 200;
 const CROWD: usize = 5;
+/// With this option, a crash that is noticed only at the session's end takes minutes.
+const PATIENT: &[&str] = &["session_ms=300000"];
 /// The longest time from the death of a holder to the next grant. Usually it is 20 ms. If the first
 /// waiter has died just before, the caller of the next one notices that after 200 ms.
 const LIMIT: Duration = ms(500);
@@ -40,7 +42,7 @@ impl<'a> Crowd<'a> {
     /// their process ids: first the holder, then the waiters in their order.
     fn fill(&mut self) -> Vec<i32> {
         while self.workers.len() < CROWD {
-            let mut worker = Worker::spawn(&self.server.url(), "jobs");
+            let mut worker = Worker::spawn_with(&self.server.url(), "jobs", PATIENT);
             worker.tell("x 60000");
             self.workers.push(worker);
             // Of two workers that come at the same time, any can be the first.
@@ -139,7 +141,7 @@ fn the_first_waiter_that_survives_follows_a_killed_holder() {
         // The waiters in the line notice at different times that the lock channel is empty. The first one comes all the same.
         (6, 5, 4_000, 2, LIMIT_OF_ALL),
     ] {
-        let mut queues: Vec<_> = (0..count).map(|_| Queue::new(waiters)).collect();
+        let mut queues: Vec<_> = (0..count).map(|_| Queue::with(waiters, PATIENT)).collect();
         std::thread::sleep(ms(rest));
         let since = Instant::now();
         for queue in &mut queues {

@@ -19,7 +19,8 @@ const WORST: Duration = Duration::from_millis(2_500);
 /// Starts processes one after the other. The first one holds the lock.
 fn queue(server: &Server, count: u64) -> Vec<Worker> {
     let come = |ahead| {
-        let mut worker = Worker::spawn(&server.url(), NAME);
+        // A crash that is noticed only at the session's end takes minutes.
+        let mut worker = Worker::spawn_with(&server.url(), NAME, &["session_ms=300000"]);
         worker.tell("x 60000");
         match ahead {
             0 => _ = worker.await_line("got x", LONG),
