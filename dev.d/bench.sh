@@ -4,8 +4,6 @@
 BENCH_PYTHON=$TARGET/bench/venv/bin/python
 BENCH_NODE=$TARGET/bench/node
 BENCH_PAIR=$TARGET/bench/pair
-# The release that a pair is compared with.
-BENCH_BASELINE=8f6f558
 export PORTALOCK_BENCH_PYTHON=$BENCH_PYTHON PORTALOCK_BENCH_NODE=$BENCH_NODE PORTALOCK_BENCH_PAIR=$BENCH_PAIR
 
 # As with Redis, the package contains a service that nobody needs: the bench starts its own servers.
@@ -60,29 +58,12 @@ build_pairs() {
             GOWORK=off GOTOOLCHAIN=local GOFLAGS='' CGO_ENABLED=1 go build -o "$BENCH_PAIR/Go" .)
 }
 
-# build_baseline BUILT FOLDER CARGO_ARGUMENT...: puts the library of the release into FOLDER, unless it is there. It uses the
-# dependencies in BUILT, a folder like target/release.
-build_baseline() {
-    local source=$2/source built=$2/source/target/${1##*/}
-    [ ! -e "$2/libportalock.so.0" ] || return 0
-    if ! git cat-file -e "$BENCH_BASELINE^{commit}" 2>/dev/null; then
-        echo "dev: commit $BENCH_BASELINE is not in the git history, so the bench cannot compare with it" >&2
-        return 0
-    fi
-    sources_at "$BENCH_BASELINE" "$source" && dev.d/link-dependencies "$1" "$built" || return
-    # These sources are older than the library in BUILT, so cargo would take that one for theirs.
-    rm -rf "$built"/.fingerprint/portalock-*
-    cargo build --locked "${@:3}" --lib --manifest-path "$source/Cargo.toml" --target-dir "$source/target" &&
-        cp "$built/libportalock.so" "$2/libportalock.so.0" && rm -rf "$source"
-}
-
 # cmd_bench [--quick] [--save] [--only SECTION]..., or cmd_bench --build
 cmd_bench() {
     need_bench || exit
     # The bench is a package of its own, with other features of some dependencies. In the folder of the command, each would
     # overwrite the library of the other, and cargo would not notice.
-    local build=$TARGET/bench/build profile=release settings=(--release) own baseline
-    baseline=rust-$(rustc --version | cut -d ' ' -f 2)/$BENCH_BASELINE
+    local build=$TARGET/bench/build profile=release settings=(--release) own
     if [[ " $* " == *" --quick "* ]]; then
         # A quick run only shows that the bench works, so it needs no optimised build. It has the features of the tests, and so
         # uses what is compiled for them. An example brings in the dependencies of the tests, and their features.
@@ -91,12 +72,11 @@ cmd_bench() {
     else
         own=$TARGET/bench/library/release
         export CARGO_PROFILE_RELEASE_DEBUG=false
-        cargo build --locked --release --features command --target-dir "${own%/*}" &&
-            build_baseline "$own" "$TARGET/bench/release-$baseline" --release --features command || exit
+        cargo build --locked --release --features command --target-dir "${own%/*}" || exit
     fi
     dev.d/link-dependencies "$own" "$build/$profile" && build_pairs "$own"/{deps/libportalock.so,portalock} || exit
     cargo build --locked "${settings[@]}" --manifest-path bench/Cargo.toml --target-dir "$build" || exit
     [ "$*" != --build ] || return 0
     LD_LIBRARY_PATH=$BENCH_PAIR/lib PORTALOCK_LIBRARY=$BENCH_PAIR/lib/libportalock.so.0 \
-        PORTALOCK_BENCH_BASELINE=$TARGET/bench/$profile-$baseline "$build/$profile/portalock-bench" "$@"
+        "$build/$profile/portalock-bench" "$@"
 }

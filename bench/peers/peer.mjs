@@ -46,5 +46,18 @@ async function contend() {
   return stays;
 }
 
-console.log(JSON.stringify(await { pair, contend }[work]()));
+async function obey() {
+  const orders = createInterface(process.stdin)[Symbol.asyncIterator]();
+  console.log("ready");
+  while (!(await orders.next()).done) {
+    const lock = await acquire();
+    console.log(JSON.stringify(now()));
+    await orders.next();
+    const leave = now();
+    await lock.unlock();
+    console.log(JSON.stringify(leave));
+  }
+}
+
+console.log(JSON.stringify(await { pair, contend, obey }[work]()));
 process.exit(0);

@@ -96,4 +96,16 @@ def contend():
     return stays
 
 
-print(json.dumps({"pair": pairs, "contend": contend}[work]()), flush=True)
+def obey() -> None:
+    acquire, release = make()
+    print("ready", flush=True)
+    while sys.stdin.readline():
+        acquire()
+        print(now(), flush=True)
+        sys.stdin.readline()
+        leave = now()
+        release()
+        print(leave, flush=True)
+
+
+print(json.dumps({"pair": pairs, "contend": contend, "obey": obey}[work]()), flush=True)

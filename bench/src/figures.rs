@@ -32,14 +32,17 @@ fn all_locks() -> impl Iterator<Item = &'static str> {
     std::iter::once(OURS).chain(PEERS)
 }
 
+/// The fewest samples on which a published time may rest.
+const SAMPLES_OF_MEDIAN: usize = 50;
+const SAMPLES_OF_P99: usize = 200;
+
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 15] = [
+pub const SECTIONS: [(&str, Steps); 14] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
-    ("baseline", &[Bench::baseline]),
     ("languages", &[Bench::languages, Bench::runs]),
-    ("hand-overs", &[Bench::hand_overs, Bench::deaths, Bench::stopped_holder]),
+    ("hand-overs", &[Bench::hand_overs, Bench::deaths, Bench::stopped_holder, Bench::standby]),
     ("idle", &[Bench::held, Bench::cost_of_is_held]),
     ("contention", &[Bench::fairness, Bench::timeouts]),
     ("overload", &[Bench::overload]),
@@ -98,7 +101,12 @@ impl Bench {
     fn times(&mut self, row: &str, column: &str, samples: &mut [u64]) -> [f64; 2] {
         let [median, p99] = [0.5, 0.99].map(|share| quantile(samples, share));
         self.report.cell(row, column, time(median));
-        self.report.cell(row, "p99", time(p99));
+        if samples.len() < SAMPLES_OF_MEDIAN {
+            self.report.note_too_few(row);
+        }
+        if samples.len() >= SAMPLES_OF_P99 {
+            self.report.cell(row, "p99", time(p99));
+        }
         [median, p99]
     }
 

@@ -85,6 +85,7 @@ fn main() {
             // Each run checks that the pages have a place for its figures.
             let files = pages::updated(name, &report, &origin, is_alone);
             if save {
+                assert!(report.thin_rows.is_empty(), "too few samples: {:?}", report.thin_rows);
                 for (path, text) in &files {
                     std::fs::write(path, text).unwrap();
                 }

@@ -3,22 +3,13 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use tempfile::TempDir;
 
 use crate::proxy::Proxy;
-
-/// The C program with the library of the release that a pair is compared with.
-pub const BASELINE: &str = "C, baseline";
-
-/// Returns the folder of that library, if `./dev bench` has built it. It has the name of the commit.
-pub fn baseline() -> Option<PathBuf> {
-    let folder = PathBuf::from(std::env::var_os("PORTALOCK_BENCH_BASELINE")?);
-    folder.join("libportalock.so.0").exists().then_some(folder)
-}
 
 pub fn signal(child: &Child, signal: i32) {
     // SAFETY: a plain system call, for a child that has not been waited for.
@@ -179,11 +170,6 @@ impl Worker {
                 python
             }
             "C" | "Go" => installed(who),
-            BASELINE => {
-                let mut program = installed("C");
-                program.env("LD_LIBRARY_PATH", baseline().unwrap());
-                program
-            }
             "Ruby" | RUBY_BLOCK => {
                 let mut ruby = Command::new("ruby");
                 ruby.args(["-I", concat!(env!("CARGO_MANIFEST_DIR"), "/../bindings/ruby/lib")]);

@@ -32,6 +32,8 @@ pub struct Report {
     targets: Vec<(String, bool)>,
     /// Figures for the README, each with the name of its place there.
     pub headlines: Vec<(&'static str, String)>,
+    /// The rows of the page that have too few samples to be saved.
+    pub thin_rows: Vec<String>,
     /// A picture in SVG.
     pub chart: Option<String>,
 }
@@ -90,6 +92,14 @@ impl Report {
         let row = find_or_push(rows, |cells| cells[0] == row, vec![row.to_owned()]);
         rows[row].resize(columns.len(), String::new());
         rows[row][column] = value;
+    }
+
+    /// Notes that a row of the latest table has too few samples, unless the page leaves it out.
+    pub fn note_too_few(&mut self, row: &str) {
+        let Table { columns, details, .. } = self.tables.last().unwrap();
+        if !details.iter().any(|name| name == row || *name == columns[0]) {
+            self.thin_rows.push(row.to_owned());
+        }
     }
 
     /// Judges a target. One that is judged several times has to be met each time.

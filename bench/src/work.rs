@@ -8,6 +8,7 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 
 pub const LEASE: Duration = Duration::from_secs(10);
 pub const RECONNECT: &str = "portalock with `reconnect`";
+pub const WOKEN: &str = "a key with BLPOP";
 const WARM_UP: usize = 20;
 
 /// A lock on an open connection.
@@ -54,6 +55,41 @@ impl Peer for Minimal {
         let mut run = redis::cmd("EVALSHA");
         run.arg(&self.digest).arg(1).arg(&self.name).arg("me");
         run.query::<u64>(&mut self.connection).unwrap();
+    }
+}
+
+/// A key whose waiter blocks on a list, to which the release pushes.
+struct Woken {
+    connection: redis::Connection,
+    keys: [String; 2],
+    release: redis::Script,
+}
+
+impl Woken {
+    fn new(url: &str, name: &str) -> Self {
+        let script = "if redis.call('get',KEYS[1])==ARGV[1] then \
+                      redis.call('del',KEYS[1],KEYS[2]) redis.call('lpush',KEYS[2],1) end";
+        Self {
+            connection: redis::Client::open(url).unwrap().get_connection().unwrap(),
+            keys: [name.to_owned(), format!("{name}:wake")],
+            release: redis::Script::new(script),
+        }
+    }
+}
+
+impl Peer for Woken {
+    fn acquire(&mut self) {
+        let mut set = redis::cmd("SET");
+        set.arg((&self.keys[0], "me", "NX", "PX", LEASE.as_millis() as u64));
+        while !set.query::<bool>(&mut self.connection).unwrap() {
+            redis::cmd("BLPOP")
+                .arg((&self.keys[1], LEASE.as_secs()))
+                .exec(&mut self.connection)
+                .unwrap();
+        }
+    }
+    fn release(&mut self) {
+        self.release.key(&self.keys).arg("me").invoke::<()>(&mut self.connection).unwrap();
     }
 }
 
@@ -110,6 +146,7 @@ pub fn peer(who: &str, url: &str, name: &str) -> Box<dyn Peer> {
             Box::new(client.lock(name, options_of(who)).unwrap())
         }
         "minimal" => Box::new(Minimal::new(url, name)),
+        WOKEN => Box::new(Woken::new(url, name)),
         "rslock" => Box::new(Rslock {
             runtime: tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap(),
             manager: rslock::LockManager::new(vec![url]),
@@ -183,6 +220,22 @@ fn contend(peer: &mut dyn Peer, count: usize, hold: Duration) -> serde_json::Val
     stays.into()
 }
 
+/// Acquires and releases in turn, each at a line on the standard input. Prints when the acquire has
+/// ended, and when the release has begun.
+fn obey(peer: &mut dyn Peer) -> serde_json::Value {
+    println!("ready");
+    let mut orders = std::io::stdin().lines();
+    while orders.next().is_some() {
+        peer.acquire();
+        println!("{}", now());
+        orders.next();
+        let leave = now();
+        peer.release();
+        println!("{leave}");
+    }
+    serde_json::Value::Null
+}
+
 /// Runs the work with the arguments WHO WORK URL NAME COUNT HOLD_US. It prints one line of JSON at
 /// the end.
 pub fn run(words: &[String]) {
@@ -193,6 +246,7 @@ pub fn run(words: &[String]) {
     let hold = Duration::from_micros(hold.parse().unwrap());
     let result = match work.as_str() {
         "pair" => pairs(&mut *peer(who, url, name), url, count),
+        "obey" => obey(&mut *peer(who, url, name)),
         "cold" => cold(who, url, name),
         "contend" => contend(&mut *peer(who, url, name), count, hold),
         _ => panic!("unknown work {work}"),

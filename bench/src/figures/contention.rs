@@ -13,7 +13,12 @@ impl Bench {
         let (n, rounds) = (33, self.pick(20, 6));
         let stays = self.stays(OURS, "fair", n, rounds, 500);
         let steady = &stays[2 * n..stays.len() - 2 * n];
-        let in_order = steady.is_sorted_by_key(|stay| stay.asked);
+        // docs/guarantees.md allows any order for acquires that begin within 10 ms.
+        let mut latest = 0;
+        let in_order = steady.iter().all(|stay| {
+            latest = stay.asked.max(latest);
+            latest - stay.asked <= 10_000_000
+        });
         let mut last = BTreeMap::new();
         let mut waits = Vec::new();
         for Stay { enter, leave, worker, .. } in &stays[n..stays.len() - n] {

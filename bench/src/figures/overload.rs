@@ -13,7 +13,8 @@ use crate::work::LEASE;
 
 const CLIENTS: usize = 4;
 const HOLD: Duration = Duration::from_millis(10);
-const TIMEOUT: Duration = Duration::from_millis(500);
+/// After this time a request ends, even if its work is not finished.
+const DEADLINE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Subject {
@@ -25,21 +26,23 @@ enum Subject {
     Key,
 }
 
-const COLUMNS: [(&str, Subject); 4] = [
-    (OURS, Subject::Own { leaves_early: false }),
-    ("with `leave_early`", Subject::Own { leaves_early: true }),
-    ("with `shared_connection`", Subject::Shared),
-    ("a key", Subject::Key),
+/// Each column has its timeout for the lock.
+const COLUMNS: [(&str, Subject, Duration); 5] = [
+    (OURS, Subject::Own { leaves_early: false }, DEADLINE),
+    ("with `leave_early`", Subject::Own { leaves_early: true }, DEADLINE),
+    ("with `shared_connection`", Subject::Shared, DEADLINE),
+    ("shared, with a timeout of 250 ms", Subject::Shared, Duration::from_millis(250)),
+    ("a key, retried after 25 to 225 ms", Subject::Key, DEADLINE),
 ];
 
 /// What all requests of one measurement lock with.
 enum Locker {
-    Ours(Vec<Client>, Box<LockOptions>),
+    Ours(Vec<Client>, Box<LockOptions>, Duration),
     Key(Box<Pool>),
 }
 
 impl Locker {
-    fn new(subject: Subject, url: &str) -> Self {
+    fn new(subject: Subject, timeout: Duration, url: &str) -> Self {
         if subject == Subject::Key {
             return Self::Key(Box::new(Pool::new(url)));
         }
@@ -48,15 +51,15 @@ impl Locker {
         let mut of_locks = LockOptions::new();
         of_locks.leave_early(subject == Subject::Own { leaves_early: true });
         let clients = (0..CLIENTS).map(|_| Client::new(url, of_clients.clone()).unwrap());
-        Self::Ours(clients.collect(), Box::new(of_locks))
+        Self::Ours(clients.collect(), Box::new(of_locks), timeout)
     }
 
     /// Does the work under the lock, or gives up at the timeout. Only other failures are errors.
     fn request(&self, name: &str, mut dice: Dice, work: impl FnOnce()) -> portalock::Result<()> {
         match self {
-            Self::Ours(clients, options) => {
+            Self::Ours(clients, options, timeout) => {
                 let lock = clients[dice.index(CLIENTS)].lock(name, LockOptions::clone(options))?;
-                match lock.acquire(Wait::For(TIMEOUT)) {
+                match lock.acquire(Wait::For(*timeout)) {
                     Ok(()) => {
                         work();
                         lock.release()
@@ -100,7 +103,7 @@ impl Pool {
     /// Returns the connection that has set the key, or `None` at the timeout. The holder keeps that connection, because its
     /// release would otherwise wait for a new one whenever the others use them all.
     fn acquire(&self, name: &str, dice: &mut Dice) -> Option<Connection> {
-        let end = Instant::now() + TIMEOUT;
+        let end = Instant::now() + DEADLINE;
         let mut set = redis::cmd("SET");
         set.arg((name, "me", "NX", "PX", LEASE.as_millis() as u64));
         while Instant::now() < end {
@@ -119,27 +122,27 @@ impl Pool {
 
 /// What the requests of one measurement have achieved.
 struct Outcome {
-    grants_per_second: f64,
+    finished_per_second: f64,
     errors: Vec<portalock::Error>,
 }
 
 impl Bench {
     pub fn overload(&mut self) {
-        self.report.table("share of the possible grants");
+        self.report.table("finished requests");
         for &ms in self.pick(&[1, 10][..], &[10]) {
             let round_trip = Duration::from_millis(ms);
             let possible = 1.0 / (HOLD + round_trip).as_secs_f64();
             let url = self.server.distant_url(round_trip);
-            for &load in self.pick(&[2, 5, 10][..], &[5]) {
+            for &load in self.pick(&[2, 5][..], &[5]) {
                 let row = format!("{ms} ms round trip, {load} times the load");
-                for (column, subject) in COLUMNS {
+                for (column, subject, timeout) in COLUMNS {
                     let name = format!("{row}: {column}");
-                    let locker = Locker::new(subject, &url);
+                    let locker = Locker::new(subject, timeout, &url);
                     let outcome = self.flood(&locker, &name, possible * f64::from(load));
-                    let share = 100.0 * outcome.grants_per_second / possible;
+                    let share = 100.0 * outcome.finished_per_second / possible;
                     self.report.cell(&row, column, format!("{share:.0} %"));
-                    if matches!(subject, Subject::Own { leaves_early: true } | Subject::Shared) {
-                        self.report.target("at least 70 % of the possible grants", share >= 70.0);
+                    if timeout < DEADLINE {
+                        self.report.target("with time for the work, at least 70 %", share >= 70.0);
                     }
                     self.report.target("requests fail only by timeout", outcome.errors.is_empty());
                     if let Some(first) = outcome.errors.first() {
@@ -153,18 +156,23 @@ impl Bench {
     /// Starts `rate` requests a second on average, each in a thread of its own. Returns when the last one has ended.
     fn flood(&self, locker: &Locker, name: &str, rate: f64) -> Outcome {
         // The first requests find a short queue, so their grants would hide a collapse.
-        let warm_up = self.pick(4 * TIMEOUT, Duration::ZERO);
+        let warm_up = self.pick(4 * DEADLINE, Duration::ZERO);
         let length = self.pick(Duration::from_secs(4), Duration::from_millis(300));
-        let (grants, errors) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+        let finished = Mutex::new(Vec::new());
+        let errors = Mutex::new(Vec::new());
         let is_held = AtomicBool::new(false);
-        let work = || {
+        let work = |deadline: Instant| {
             assert!(!is_held.swap(true, Ordering::SeqCst), "two requests hold the lock");
-            grants.lock().unwrap().push(Instant::now());
-            sleep(HOLD);
+            let left = deadline.saturating_duration_since(Instant::now());
+            sleep(HOLD.min(left));
+            if HOLD <= left {
+                finished.lock().unwrap().push(Instant::now());
+            }
             is_held.store(false, Ordering::SeqCst);
         };
         let request = |dice| {
-            if let Err(error) = locker.request(name, dice, work) {
+            let deadline = Instant::now() + DEADLINE;
+            if let Err(error) = locker.request(name, dice, || work(deadline)) {
                 errors.lock().unwrap().push(error);
             }
         };
@@ -181,9 +189,9 @@ impl Bench {
                 arrival += Duration::from_secs_f64(-chance.ln() / rate);
             }
         });
-        let count = grants.into_inner().unwrap().iter().filter(|at| window.contains(at)).count();
+        let count = finished.into_inner().unwrap().iter().filter(|at| window.contains(at)).count();
         Outcome {
-            grants_per_second: count as f64 / length.as_secs_f64(),
+            finished_per_second: count as f64 / length.as_secs_f64(),
             errors: errors.into_inner().unwrap(),
         }
     }

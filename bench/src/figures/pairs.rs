@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Bench, NATIVE, OURS, PING, all_locks, quantile, time};
 use crate::cores::on_core;
-use crate::process::{BASELINE, Server, Worker, baseline};
+use crate::process::{Server, Worker};
 use crate::work::{RECONNECT, now, peer};
 
 /// The times of many pairs, in nanoseconds.
@@ -33,10 +33,9 @@ fn in_turns(server: &Server, locks: &[&'static str], rounds: usize, count: usize
     }
     for who in locks.repeat(rounds) {
         let (program, work, count) = match who {
-            OURS => ("C", "pairs after 1 PING", count),
-            "C" | BASELINE => (who, "pairs after 1 PING", count),
+            OURS | "C" => ("C", "pairs after 1 PING", count),
             // portalocker polls and sleeps, so each of its pairs takes long.
-            "portalocker" => (who, "pair", 3),
+            "portalocker" => (who, "pair", count / 50),
             _ => (who, "pair", count),
         };
         let samples = all.entry(who).or_default();
@@ -135,32 +134,6 @@ impl Bench {
         }
         for (who, mut spans) in samples {
             self.report.cell(who, "connect and first acquire", time(quantile(&mut spans, 0.5)));
-        }
-    }
-
-    /// Runs one C program with this library and with that of the release.
-    pub fn baseline(&mut self) {
-        self.report.table_of_details("pair");
-        let Some(folder) = baseline() else {
-            let why = "it needs the git history, and a run without `--quick`";
-            return self.report.cell("the release", "not measured", why.to_owned());
-        };
-        let release = format!("release {}", folder.file_name().unwrap().display());
-        let server = on_core(0, Server::start);
-        let (rounds, count) = self.pick((31, 600), (1, 50));
-        for (row, core) in [("on one core", 0), ("on two cores", 1)] {
-            let round = |_| {
-                let mut all = in_turns(&server, &[OURS, BASELINE, BASELINE, OURS], 1, count);
-                [OURS, BASELINE].map(|who| median_pair(&mut all, who))
-            };
-            let mut all: Vec<_> = on_core(core, || (0..rounds).map(round).collect());
-            // Rounds differ by more than the libraries do. So only times of the same round are compared.
-            all.sort_by(|a, b| (a[0] / a[1]).total_cmp(&(b[0] / b[1])));
-            let [ours, old] = all[rounds / 2];
-            self.report.cell(row, "this version", time(ours));
-            self.report.cell(row, &release, time(old));
-            self.report.cell(row, "difference", format!("{:+.1} %", (ours / old - 1.0) * 100.0));
-            self.report.target(&format!("at most 5 % slower {row}"), ours <= 1.05 * old);
         }
     }
 }

@@ -205,11 +205,6 @@ impl Bench {
             ("a key", Subject::Polling(ms(1))),
         ] {
             let (mut waits, _) = self.under_load(subject, load);
-            self.report.cell(
-                row,
-                "requests",
-                format!("{:.0} /s", waits.len() as f64 / load.length.as_secs_f64()),
-            );
             self.times(row, "median wait", &mut waits);
         }
     }
