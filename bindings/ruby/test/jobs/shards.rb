@@ -62,10 +62,12 @@ end
 # A model whose +find+ reads the replica of shard two, which never catches up, and selects a further column.
 class ReplicatedAccount < Account
   attribute :fee, :integer
+  attribute :available, :integer
+  after_find { self.available = balance }
 
   def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { select("*, 0 AS fee").find(id) }
 
-  def total = super - fee
+  def total = [super - fee, available].min
 end
 
 # A model whose +find+ also loads another account, from another shard's replica.

@@ -87,7 +87,9 @@ module Portalock
 
     def add_columns(fresh, copy)
       to, from = [fresh, copy].map { |record| record.instance_variable_get(:@attributes) }
-      (from.keys - fresh.class.column_names).each { |name| to[name] = from[name] }
+      # A value that a callback has computed from the copy is stale, and the fresh record has its own.
+      selected = (from.keys - fresh.class.column_names).reject { |name| to.key?(name) && from[name].came_from_user? }
+      selected.each { |name| to[name] = from[name] }
     end
 
     # Calls the record's +reload+, with the block in place of the query. The object stays the same, so a callback that
