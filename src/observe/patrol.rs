@@ -1,7 +1,7 @@
 //! A *patrol* reaps the silent members of all locks of one master, for programs that may not.
 //!
-//! Each round pings every lock. A connection that misses this ping goes on *trial*: it gets one more
-//! ping, which stays open for the connection's whole time, while the rounds go on. Its locks are
+//! Each round pings every lock. A connection that misses this ping goes on *trial*: it gets two more
+//! pings, which stay open for the connection's whole time, while the rounds go on. Its locks are
 //! only counted meanwhile. Further pings would fill its output buffer, and the server would then
 //! close it before its time.
 
@@ -35,10 +35,13 @@ pub struct ReapedConnection {
     pub silence: Duration,
 }
 
-/// The open ping of some connections at one of their locks.
+/// The open pings of some connections at one of their locks.
 struct Trial {
     names: Names,
     probe: SuspectProbe,
+    /// A second ping, from the first hearing on. Without it, a single lost pong would leave a
+    /// healthy member only the short time of the last ping.
+    repeat: Option<SuspectProbe>,
 }
 
 /// A lock with members on trial.
@@ -103,7 +106,7 @@ impl<'a, 'b> Patrol<'a, 'b> {
             suspects.retain(|one| on_trial.insert(one.client));
             if !suspects.is_empty() {
                 let probe = self.probe(names, suspects)?;
-                self.trials.push(Trial { names: names.clone(), probe });
+                self.trials.push(Trial { names: names.clone(), probe, repeat: None });
             }
         }
         self.drop_suspects(|_| false);
@@ -118,6 +121,7 @@ impl<'a, 'b> Patrol<'a, 'b> {
             }
             self.listen(self.rest / HEARINGS)?;
             self.drop_suspects(|_| false);
+            self.repeat_pings()?;
             let overdue = self.overdue()?;
             if !overdue.is_empty() {
                 self.reap(&overdue, report)?;
@@ -149,18 +153,33 @@ impl<'a, 'b> Patrol<'a, 'b> {
         Ok(probe)
     }
 
+    fn repeat_pings(&mut self) -> Result<()> {
+        for at in 0..self.trials.len() {
+            if let Trial { names, probe, repeat: None } = &self.trials[at] {
+                let repeat = self.probe(&names.clone(), probe.suspects.clone())?;
+                self.trials[at].repeat = Some(repeat);
+            }
+        }
+        self.listen(Duration::ZERO)
+    }
+
     fn clients_on_trial(&self) -> BTreeSet<u64> {
         self.trials.iter().flat_map(|trial| &trial.probe.suspects).map(|one| one.client).collect()
     }
 
     /// Ends the trials of the connections that have answered, and of those that `is_done` selects.
     fn drop_suspects(&mut self, is_done: impl Fn(u64) -> bool) {
-        self.trials.retain_mut(|Trial { probe, .. }| {
-            let answers = self.observer.pings.answers(probe.ping);
-            let is_silent = |one: &Suspect| !answers.is_delivered() || answers.misses(one);
-            probe.suspects.retain(|one| is_silent(one) && !is_done(one.client));
+        self.trials.retain_mut(|Trial { probe, repeat, .. }| {
+            let pings = repeat.iter().map(|repeat| repeat.ping).chain([probe.ping]);
+            for ping in pings.clone() {
+                let answers = self.observer.pings.answers(ping);
+                let is_silent = |one: &Suspect| !answers.is_delivered() || answers.misses(one);
+                probe.suspects.retain(|one| is_silent(one) && !is_done(one.client));
+            }
             if probe.suspects.is_empty() {
-                self.observer.close(probe.ping);
+                for ping in pings {
+                    self.observer.close(ping);
+                }
             }
             !probe.suspects.is_empty()
         });
