@@ -110,7 +110,7 @@ pub(super) fn with<O: Opaque, R>(
 
 /// Calls `look` with a value behind a `RwLock`, such as options. In a forked child this fails instead of waiting: if a
 /// thread of the parent was changing the value during the fork, it stays locked for ever.
-pub(super) fn look<O: Opaque<Inner = RwLock<T>>, T, R>(
+pub(super) fn read_locked<O: Opaque<Inner = RwLock<T>>, T, R>(
     handle: *const O,
     look: impl FnOnce(&T) -> R,
 ) -> Result<R> {
@@ -121,7 +121,7 @@ pub(super) fn look<O: Opaque<Inner = RwLock<T>>, T, R>(
     Ok(look(&value.read().unwrap_or_else(PoisonError::into_inner)))
 }
 
-/// Like [`look`], but locks the value for writing, so that `change` can change it.
+/// Like [`read_locked`], but locks the value for writing, so that `change` can change it.
 pub(super) fn change<O: Opaque<Inner = RwLock<T>>, T, R>(
     handle: *const O,
     change: impl FnOnce(&mut T) -> R,

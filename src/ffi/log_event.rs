@@ -3,7 +3,7 @@
 use std::ffi::c_char;
 
 use super::boundary::put_optional;
-use super::event::{look, pl_event};
+use super::event::{pl_event, read_event};
 use super::log::{PL_LOG_OFF, pl_log_level};
 
 /// A field of a log line. Its strings live until the event is freed.
@@ -20,7 +20,7 @@ pub struct pl_log_field {
 /// Returns the level of a `PL_EVENT_LOG`; `PL_LOG_OFF` for all other events.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_event_log_level(event: *const pl_event) -> pl_log_level {
-    look(event, None, |event| event.log.as_ref().map(|log| log.level as pl_log_level))
+    read_event(event, None, |event| event.log.as_ref().map(|log| log.level as pl_log_level))
         .unwrap_or(PL_LOG_OFF)
 }
 
@@ -28,14 +28,14 @@ pub extern "C" fn pl_event_log_level(event: *const pl_event) -> pl_log_level {
 /// kind, whatever their lock. Use it to show a warning only once. The numbers differ between versions.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_event_log_kind(event: *const pl_event) -> u64 {
-    look(event, 0, |event| event.log.as_ref().map_or(0, |log| log.kind))
+    read_event(event, 0, |event| event.log.as_ref().map_or(0, |log| log.kind))
 }
 
 /// Returns a `PL_EVENT_LOG` as `pl_log_handler` gets it: the text of `pl_event_message`, followed by the fields. It is
 /// empty for all other events. The string lives until the event is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_event_log_line(event: *const pl_event) -> *const c_char {
-    look(event, None, |event| event.log.as_ref().map(|log| log.line.as_ptr()))
+    read_event(event, None, |event| event.log.as_ref().map(|log| log.line.as_ptr()))
         .unwrap_or(c"".as_ptr())
 }
 
@@ -51,7 +51,7 @@ pub extern "C" fn pl_event_log_field(
     index: usize,
     field: *mut pl_log_field,
 ) -> bool {
-    let found = look(event, None, |event| {
+    let found = read_event(event, None, |event| {
         let found = event.log.as_ref()?.fields.get(index)?;
         let (name, value) = (found.name.as_ptr(), found.value.as_ptr());
         Some(pl_log_field { name, value, is_integer: found.is_integer })

@@ -5,7 +5,7 @@ use std::sync::RwLock;
 
 use super::boundary::{guard, put, span, text, wait};
 use super::error::pl_error;
-use super::handle::{change, look, make, opaque, take};
+use super::handle::{change, make, opaque, read_locked, take};
 use super::shield::{complete, invalid};
 use super::status::{PL_MODE_EXCLUSIVE, PL_MODE_SHARED, pl_mode, pl_status};
 use crate::base::error::Result;
@@ -28,11 +28,11 @@ opaque!(pl_client_options, RwLock<ClientOptions>, 2);
 opaque!(pl_lock_options, RwLock<LockOptions>, 3);
 
 pub(super) fn client_options(options: *const pl_client_options) -> Result<ClientOptions> {
-    if options.is_null() { Ok(ClientOptions::new()) } else { look(options, Clone::clone) }
+    if options.is_null() { Ok(ClientOptions::new()) } else { read_locked(options, Clone::clone) }
 }
 
 pub(super) fn lock_options(options: *const pl_lock_options) -> Result<LockOptions> {
-    if options.is_null() { Ok(LockOptions::new()) } else { look(options, Clone::clone) }
+    if options.is_null() { Ok(LockOptions::new()) } else { read_locked(options, Clone::clone) }
 }
 
 pub(super) fn mode_of(mode: pl_mode) -> Result<Mode> {

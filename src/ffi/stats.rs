@@ -91,7 +91,7 @@ pub extern "C" fn pl_client_stats(
     })
 }
 
-fn look<T>(stats: *const pl_stats, otherwise: T, what: impl FnOnce(&Stats) -> T) -> T {
+fn read_stats<T>(stats: *const pl_stats, otherwise: T, what: impl FnOnce(&Stats) -> T) -> T {
     shield(None, || with(stats, |stats| what(stats)).ok()).unwrap_or(otherwise)
 }
 
@@ -116,7 +116,7 @@ fn signed(us: u64) -> i64 {
 /// @return the value; 0 for a number that this version does not know, and for `NULL`
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_stats_value(stats: *const pl_stats, which: pl_stat) -> u64 {
-    look(stats, 0, |stats| of(&stats.values(), which).copied().unwrap_or(0))
+    read_stats(stats, 0, |stats| of(&stats.values(), which).copied().unwrap_or(0))
 }
 
 /// Returns the name of a statistic, in lower case with underscores, such as `"hand_overs"` for
@@ -137,28 +137,30 @@ pub extern "C" fn pl_stat_name(which: pl_stat) -> *const c_char {
 /// @return the time in microseconds; 0 if there were no waits, and for `NULL`
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_stats_wait_percentile_us(stats: *const pl_stats, percent: f64) -> i64 {
-    look(stats, 0, |stats| signed(us(stats.waits.percentile(percent))))
+    read_stats(stats, 0, |stats| signed(us(stats.waits.percentile(percent))))
 }
 
 /// Returns the number of buckets of the histogram of waits; 0 for `NULL`. The last bucket, for all waits
 /// above the highest bound, is not included.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_stats_wait_buckets(stats: *const pl_stats) -> usize {
-    look(stats, 0, |stats| stats.waits.buckets().len())
+    read_stats(stats, 0, |stats| stats.waits.buckets().len())
 }
 
 /// Returns the upper bound of a bucket in microseconds; -1 if `index` is not less than the number of buckets.
 /// The bounds are 1, 2.5, 5, 10, 25, 50, 100, 250 and 500 ms, 1, 2.5, 5, 10, 30 and 60 s, and 5 min.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_stats_wait_bound_us(stats: *const pl_stats, index: usize) -> i64 {
-    look(stats, -1, |stats| stats.waits.buckets().get(index).map_or(-1, |(at, _)| signed(us(*at))))
+    read_stats(stats, -1, |stats| {
+        stats.waits.buckets().get(index).map_or(-1, |(at, _)| signed(us(*at)))
+    })
 }
 
 /// Returns how many waits did not exceed the bound of a bucket. The counts are cumulative, as in a Prometheus
 /// histogram. An `index` beyond the last bucket returns the count for `+Inf`, which is `PL_STAT_WAITS`.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_stats_wait_bucket(stats: *const pl_stats, index: usize) -> u64 {
-    look(stats, 0, |stats| {
+    read_stats(stats, 0, |stats| {
         let all = stats.waits.count();
         stats.waits.buckets().get(index).map_or(all, |(_, count)| *count)
     })

@@ -221,7 +221,7 @@ impl Target {
     }
 
     /// The session timeout, grace and health check interval of a lock. With `reconnect` they depend on how long a failover
-    /// takes, so they are final only once [`knows_overlap`](Self::knows_overlap) is true. Warns once if a failover would end
+    /// takes, so they are final only once [`allows_reservations`](Self::allows_reservations) is true. Warns once if a failover would end
     /// the hold.
     pub(crate) fn timeouts(&self, options: &LockOptions) -> HoldTimeouts {
         if let Some(max_pause) = self.max_pause_of(options) {
@@ -233,7 +233,7 @@ impl Target {
         }
         let (timeouts, enough) = (timeouts_for(options, outage), session_for(outage));
         let timeout = timeouts.certain_for();
-        let is_new = || !self.has_warned.load(Ordering::Relaxed) && self.knows_overlap();
+        let is_new = || !self.has_warned.load(Ordering::Relaxed) && self.allows_reservations();
         if timeout < enough && is_new() && !self.has_warned.swap(true, Ordering::Relaxed) {
             log::warn!(
                 target: "portalock::setup", session_timeout_ms = timeout.as_millis();
@@ -333,7 +333,7 @@ impl Target {
 
     /// Whether a lock with `reconnect` has what it needs from the topology: a cluster's node timeout is known, or the sentinels
     /// vouch for the known master. If not, the caller has to ask for a [`route`](Self::route).
-    pub(crate) fn knows_overlap(&self) -> bool {
+    pub(crate) fn allows_reservations(&self) -> bool {
         self.is_direct() || self.router.lock().allows_reservations(Instant::now())
     }
 

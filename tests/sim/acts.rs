@@ -6,7 +6,7 @@ use portalock::Status;
 use portalock::protocol::{Mode, Phase};
 use portalock::simulation::{
     Arrival, AttemptId, HoldId, Input, Job, Join, Machine, Notice, Now, Release, RequestEvent,
-    Session,
+    Session, Wake,
 };
 
 use crate::agenda::{Event, MS, Moment, SECOND, micros};
@@ -137,7 +137,7 @@ impl World {
 
     pub fn cancel(&mut self, actor: usize, serial: u64) {
         if self.actors[actor].serial == serial
-            && self.change(actor, |machine, _| machine.cancel(None))
+            && self.change(actor, |machine, _| machine.cancel(None)) == Wake::Threads
         {
             self.actors[actor].cancelled = true;
             self.trace(|| format!("actor {actor} is cancelled"));
@@ -227,7 +227,7 @@ impl World {
         if let RequestEvent::Failed(_) = what {
             self.has_failed(actor);
         }
-        if self.change(actor, |machine, now| machine.notify(attempt, what, now)) {
+        if self.change(actor, |machine, now| machine.notify(attempt, what, now)) == Wake::Threads {
             self.wake(actor);
         }
     }

@@ -34,7 +34,7 @@ pub trait Driver {
 
     /// In a world without a router the server has one address, which is known at once.
     fn resolve(&mut self, actor: usize) {
-        self.change(actor, |machine, now| machine.resolved(Ok(1), now.instant));
+        let _ = self.change(actor, |machine, now| machine.resolved(Ok(1), now.instant));
     }
     fn stop_resolving(&mut self, actor: usize) {
         self.resolve(actor);

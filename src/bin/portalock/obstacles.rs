@@ -89,7 +89,11 @@ impl Wanted {
 
     /// Asks for the members and periods of the locks, within `patience` and without joining. In a lock set, a lock whose
     /// question fails is left out.
-    pub fn look(&self, client: &Client, patience: Duration) -> Result<Obstacles, Error> {
+    pub fn ask_for_obstacles(
+        &self,
+        client: &Client,
+        patience: Duration,
+    ) -> Result<Obstacles, Error> {
         let _close = CloseOnDrop(client);
         let until = Instant::now() + patience;
         let (mut members, mut periods) = (Vec::new(), Vec::new());

@@ -315,10 +315,8 @@ impl Request {
             (membership.names, membership.contender.id(), membership.contender.wants());
         while let Some(output) = self.hold.next_output() {
             match output {
-                Output::CheckKeys
-                    if cx.stream.reservations.key_check_support.is_allowed(cx.now) =>
-                {
-                    cx.stream.reservations.key_check_support.ask(commands, names, mode)
+                Output::CheckKeys if cx.stream.claims.key_check_support.is_allowed(cx.now) => {
+                    cx.stream.claims.key_check_support.ask(commands, names, mode)
                 }
                 Output::CheckKeys => {
                     self.hold.handle(
@@ -341,7 +339,7 @@ impl Request {
                 }
                 Output::StorePeriod(span) => {
                     let pong = wire::as_period(self.pong(membership, cx.now, cx.stream.database()));
-                    cx.stream.reservations.ask_memory_policy(commands);
+                    cx.stream.claims.ask_memory_policy(commands);
                     commands.begin_period(self.attempt.hold, names, mode, span, &pong);
                 }
                 Output::TrimPeriod => commands.trim_period(names, mode),
@@ -418,7 +416,7 @@ impl Request {
     ) {
         let pong = &self.pong(membership, cx.now, cx.stream.database());
         let Some(Reserved { entry, comeback, .. }) = self.reserved.as_deref_mut() else { return };
-        let claims = &mut cx.stream.reservations;
+        let claims = &mut cx.stream.claims;
         claims.extend(entry);
         let (names, pause) = (membership.names, self.listener.pause(entry));
         claims.term.mutation = membership.contender.mutation();

@@ -39,7 +39,7 @@ pub use errors::{cancelled_error, pause_error};
 pub(crate) use errors::{
     closed_error, in_use_error, is_giving_up, lost_error, not_held_error, pause_hint,
 };
-pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now, PeriodRemoval};
+pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now, PeriodRemoval, Wake};
 pub use join::Join;
 pub use lock::Machine;
 pub use release::Release;

@@ -25,21 +25,25 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
         [b"0", arguments @ ..] => (None, arguments),
         _ => return None,
     };
-    let [line, seats, channel, before, come, wait, numbers @ ..] = arguments else {
+    let [line, seats, lock, predecessor, come, wait, numbers @ ..] = arguments else {
         return None;
     };
     let numbers: Vec<u64> = numbers.iter().copied().map(number).collect::<Option<_>>()?;
-    let [most_seats, longest, count, own, passed, until] = numbers[..] else { return None };
-    let mut reply = [line, seats, channel].map(|channel| host.subscribers(channel)).to_vec();
-    let is_over = |count, most| count > most && count < COUNT_LIMIT;
-    let is_full = most_seats == 0 || is_over(reply[1], most_seats - 1);
+    let [most_seats, longest, calls, own, passed, resume] = numbers[..] else { return None };
+
+    // Count, and stop if nobody needs a message.
+    let mut reply = [line, seats, lock].map(|channel| host.subscribers(channel)).to_vec();
+    let exceeds = |count, most| count > most && count < COUNT_LIMIT;
+    let is_full = most_seats == 0 || exceeds(reply[1], most_seats - 1);
     if reply[0] == 0
-        || is_over(reply[0], longest)
-        || host.subscribers(before) > 0
+        || exceeds(reply[0], longest)
+        || host.subscribers(predecessor) > 0
         || is_full && wait.is_empty()
     {
         return Some(reply);
     }
+
+    // The caller's ticket says where to search. Near 2^53 the numbers of Lua are not exact.
     let own = if own == 0 { host.draw(key?) } else { own };
     if own >= 1 << 52 {
         return Some(reply);
@@ -51,21 +55,26 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
         let mut blocks = middle.saturating_sub(REACH)..=middle + REACH;
         blocks.find_map(|block| lowest(&has_waiter, TOP, block, from))
     };
+
+    // Find the first waiter. A caller that is about to leave the line wants the one behind it.
     let from = if most_seats == 0 { own + 1 } else { 1 };
     let Some(head) = first(host, from) else { return Some(reply) };
-    let start = if head == passed { first(host, until) } else { Some(head) };
+    let start = if head == passed { first(host, resume) } else { Some(head) };
     let Some(start) = start else { return Some(reply) };
     if is_full {
         host.send(&name(0, start), wait);
         return Some(reply);
     }
+
+    // Call the waiters in order, but none behind the caller.
     let mut last = start;
-    for left in (0..count).rev() {
+    for left in (0..calls).rev() {
         host.send(&name(0, last), come);
-        match (left > 0 && last != own).then(|| first(host, last + 1)).flatten() {
-            Some(next) => last = next,
-            None => break,
+        if left == 0 || last == own {
+            break;
         }
+        let Some(next) = first(host, last + 1) else { break };
+        last = next;
     }
     reply.extend([head, start, last]);
     Some(reply)

@@ -85,8 +85,8 @@ impl Commands {
         self.remove_entry(Expect::Unreserved(entry.id), names, entry);
     }
 
-    /// Removes an entry whose own connection has ended. This uses the script and not `HDEL`: the key may also have a period, and
-    /// would keep the longer life that the entry's renewals have given it.
+    /// Removes an entry whose own connection has ended. This needs the script, because `HDEL` does not shorten the key's
+    /// expiry. If the key also stores a period, it would outlast that period.
     pub(crate) fn unreserve_orphan(&mut self, names: &Names, entry: &Entry) {
         let (expect, term) =
             (Expect::Unreserved(entry.id), entry.removable_in(Mutation::default()));

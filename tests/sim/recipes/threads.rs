@@ -285,7 +285,7 @@ impl Parts for Composite<'_> {
     fn give_up(&mut self, part: usize) {
         let Some(part) = self.built(part) else { return };
         if let Some(job) = self.world.parts[part].acquire.take() {
-            self.world.change(part, |machine, _| machine.cancel(None));
+            let _ = self.world.change(part, |machine, _| machine.cancel(None));
             self.world.drive(part, job);
         }
         if let Ok(Some(job)) =

@@ -123,7 +123,7 @@ impl World {
             Doing::Idle { until } if (until..END).contains(&now) => self.begin(actor),
             Doing::Acquiring { closes_at, .. } => {
                 if closes_at == now {
-                    self.change(actor, |machine, _| machine.close());
+                    let _ = self.change(actor, |machine, _| machine.close());
                 }
                 let hold = self.hold_of(actor);
                 match self.drive(actor, Job::Acquire(HoldId(hold))) {
@@ -336,7 +336,7 @@ impl World {
                 }
                 // Another thread closes the lock object at the worst moment.
                 if self.varies(10) {
-                    self.change(actor, |machine, _| machine.close());
+                    let _ = self.change(actor, |machine, _| machine.close());
                 }
             }
             RequestEvent::Back(id) => self.judge.periods.returned(hold, id),

@@ -282,7 +282,7 @@ impl World {
         for (_, attempt, orphan) in due {
             self.remove(&orphan, master);
             if let Some(&actor) = self.owners.get(&attempt.hold) {
-                self.change(actor, |machine, now| machine.removed(attempt, &orphan, now));
+                let _ = self.change(actor, |machine, now| machine.removed(attempt, &orphan, now));
             }
         }
     }
@@ -319,7 +319,7 @@ impl World {
         if self.thread(actor).attempt == attempt {
             self.heard(actor, master, &event);
         }
-        self.change(actor, |machine, now| machine.notify(attempt, event, now));
+        let _ = self.change(actor, |machine, now| machine.notify(attempt, event, now));
     }
 
     pub fn arrival(&self) -> Arrival {

@@ -114,7 +114,7 @@ impl World {
             }
             Scene::LoweredSetting if is_held => {
                 let timeouts = self.plan.hosts[1].timeouts();
-                self.change(0, |machine, _| machine.shorten(timeouts));
+                let _ = self.change(0, |machine, _| machine.shorten(timeouts));
                 self.network.isolate(0, now + 4 * TIMEOUT);
                 self.crash(1);
                 self.replace(until, false);

@@ -208,7 +208,7 @@ impl World {
                     if let Ok(addresses) = &found {
                         self.locks[lock].route = addresses.first().cloned();
                     }
-                    self.change(lock, |machine, _| {
+                    let _ = self.change(lock, |machine, _| {
                         machine.resolved(found.map(|all| all.len()), now)
                     });
                 }
@@ -265,7 +265,7 @@ impl World {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let lock = connection.lock;
         for (attempt, event) in connection.session.take_events() {
-            self.change(lock, |machine, now| machine.notify(attempt, event, now));
+            let _ = self.change(lock, |machine, now| machine.notify(attempt, event, now));
         }
     }
 
@@ -313,7 +313,7 @@ impl Driver for World {
 
     fn stop_resolving(&mut self, lock: usize) {
         let error = passing_error();
-        self.change(lock, |machine, now| machine.resolved(Err(error), now.instant));
+        let _ = self.change(lock, |machine, now| machine.resolved(Err(error), now.instant));
     }
 
     fn doubt(&mut self, lock: usize, id: Option<usize>) {

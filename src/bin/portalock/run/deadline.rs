@@ -64,12 +64,12 @@ impl<'a> Deadline<'a> {
         let now = Instant::now();
         let mut deadline =
             Self { lock, grace, seen: now, earliest: may_shorten.then_some(now), latest };
-        deadline.look();
+        deadline.refresh();
         deadline
     }
 
     /// Reads the deadline from the lock again. Returns whether the lock is certainly still held.
-    pub fn look(&mut self) -> bool {
+    pub fn refresh(&mut self) -> bool {
         // Read the clock before the lock. A delay between the two then makes the deadline too early, which is safe, and never
         // too late.
         let now = Instant::now();

@@ -274,7 +274,7 @@ impl Prober {
                 {
                     deferral::shorten(found.map_or(Duration::ZERO, |(_, pause)| pause.left));
                 }
-                let members = wanted.look(&client, PATIENCE).map(Box::new);
+                let members = wanted.ask_for_obstacles(&client, PATIENCE).map(Box::new);
                 let count =
                     members.as_ref().map_or(0, |found| found.members.len()).max(wanted.count());
                 let least = if has_line { EVERY } else { (pause * 2).clamp(EVERY, RARELY) };

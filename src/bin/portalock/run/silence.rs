@@ -32,7 +32,7 @@ pub fn tell(lock: &str, why: &str) {
 }
 
 /// Searches for silent members, unless the user has already been told of one.
-pub fn look(client: &Client, wanted: &Wanted) {
+pub fn search(client: &Client, wanted: &Wanted) {
     if !TOLD.load(Ordering::Relaxed)
         && let Some((lock, error)) = wanted.silence(client, PATIENCE)
     {
@@ -60,6 +60,6 @@ impl Searches {
         self.next = Instant::now() + self.gap.advance();
         let (client, wanted) = (client.clone(), Wanted::of(arguments));
         // If no thread can be started, this search is skipped, and the next one tries again.
-        let _ = news::start(move || look(&client, &wanted));
+        let _ = news::start(move || search(&client, &wanted));
     }
 }

@@ -111,14 +111,14 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
     {
         say(&format!("{}: {}{}", quote(name), pause::reason(found.left), pause::REMEDY));
     }
-    silence::look(client, &Wanted::of(arguments));
+    silence::search(client, &Wanted::of(arguments));
     if arguments.verbose {
         say(error.message());
     }
     let is_skipped = explains_once_per(arguments);
     // Ask as an observer, because the acquire does not learn the period of a holder that is still connected.
     if (arguments.verbose || is_skipped)
-        && let Ok(found) = Wanted::of(arguments).look(client, LOOK_LIMIT)
+        && let Ok(found) = Wanted::of(arguments).ask_for_obstacles(client, LOOK_LIMIT)
         && let Some(period) = found.period
     {
         say(&period.describe());

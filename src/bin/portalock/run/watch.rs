@@ -158,7 +158,7 @@ impl<'a> Watch<'a> {
 
     /// Tells the guard how long the job may run. Returns when to do it again.
     fn extend(&mut self) -> Option<Instant> {
-        let is_certain = self.deadline.look();
+        let is_certain = self.deadline.refresh();
         let needs_lock = match self.arguments.on_lost {
             OnLost::Kill | OnLost::Stop => true,
             OnLost::Term => !self.lost,
@@ -236,7 +236,7 @@ impl<'a> Watch<'a> {
         if self.arguments.campaign && !matches!(self.phase, Phase::Ending { .. }) {
             inbox.forget_reloads(self.deadline.grace);
         }
-        self.deadline.look();
+        self.deadline.refresh();
         // After an eviction, or the loss of a permit or of one lock of a set, other clients can get the lock one grace from
         // now. So count the job's grace from now, and not from the deadline.
         if reason == LossReason::Evicted || !self.arguments.is_plain() {

@@ -1,4 +1,4 @@
-//! A lock object that is made of several ordinary locks, its parts. The keep-alive thread calls `Composite::look` whenever a part
+//! A lock object that is made of several ordinary locks, its parts. The keep-alive thread calls `Composite::follow_parts` whenever a part
 //! changes.
 
 use std::sync::{Arc, Mutex};
@@ -104,12 +104,12 @@ impl Composite {
         report();
         let Inner { recipe, parts, .. } = &mut *inner;
         recipe.reset(parts);
-        self.look(&mut inner);
+        self.follow_parts(&mut inner);
         Ok(hold)
     }
 
     /// Lets the recipe continue the acquire, or checks whether a part of the hold is lost.
-    fn look(&self, inner: &mut Inner) {
+    fn follow_parts(&self, inner: &mut Inner) {
         // Clear the timer before reading the parts. Clearing it afterwards would drop the wake-up of a change in between.
         self.alarm.set(None);
         match inner.state {
@@ -190,7 +190,7 @@ impl Composite {
     fn begin_release(&self, only: Option<HoldId>, how: Release) -> Result<Arc<Grant>> {
         let mut inner = lock(&self.inner);
         if let State::Held = inner.state {
-            self.look(&mut inner);
+            self.follow_parts(&mut inner);
         }
         if only.is_some_and(|hold| hold != self.handle.latest_hold()) {
             return Err(not_held_error());
@@ -229,7 +229,7 @@ impl Composite {
     fn end_check(&self, grant: Option<Arc<Grant>>, outcome: Result<()>) -> Result<()> {
         let mut inner = lock(&self.inner);
         if let State::Held = inner.state {
-            self.look(&mut inner);
+            self.follow_parts(&mut inner);
         }
         match (&inner.state, grant.zip(self.held())) {
             (State::Lost(loss), _) => Err(lost_error(loss)),
@@ -352,7 +352,7 @@ impl Task for Composite {
         if self.pool.is_blocked(None) {
             return self.alarm.put_off();
         }
-        self.look(&mut lock(&self.inner));
+        self.follow_parts(&mut lock(&self.inner));
     }
 
     fn abandon(&self, why: &str) {
