@@ -72,15 +72,11 @@ fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
         added.into_iter().chain(["+eval", "+hgetall", "~jobs*-lock-hold*"]).enumerate()
     {
         let url = user_without(&server, &[rule]);
-        let named = rule.replace("jobs", "NAME");
         let own = if number % 2 == 0 { client(&url) } else { sharing_client(&url) };
         let error = failure(own.lock("jobs", all.clone()).unwrap().acquire(Wait::For(LONG)));
         assert_eq!(error.status(), Status::Denied, "{rule}: {error}");
         let missing = error.message().split_once("missing rule: ").unwrap().1;
-        assert!(
-            missing.trim_end_matches(')').split(' ').any(|its| its == named),
-            "{rule}: {error}"
-        );
+        assert!(missing.trim_end_matches(')').split(' ').any(|its| its == rule), "{rule}: {error}");
         assert!(dangers(&url).iter().any(|finding| finding.fix.contains(&named)), "{rule}");
         for key in keys(&server) {
             assert_ne!(
