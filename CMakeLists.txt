@@ -287,6 +287,6 @@ if(PORTALOCK_BUILD_TESTS)
   # These tests start their own servers, and compile the programs that they run.
   add_test(NAME portalock_interfaces
     COMMAND "${CMAKE_COMMAND}" -E env "CARGO_TARGET_DIR=${cargo_dir}"
-            "${CARGO}" test --locked --test programs ${PORTALOCK_CARGO_ARGS} -- c_api:: cpp_api::
+            "${CARGO}" test --locked --features all-tests --test programs ${PORTALOCK_CARGO_ARGS} -- c_api:: cpp_api::
     WORKING_DIRECTORY "${CMAKE_CURRENT_SOURCE_DIR}")
 endif()

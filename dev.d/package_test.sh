@@ -69,7 +69,7 @@ before_and_now() {
             cp "$build/debug/libportalock.so" "$dir" || return
     fi
     PORTALOCK_BEFORE=$dir/libportalock.so \
-        cargo test --locked --test mixed two_versions_share_one_lock -- --ignored --nocapture
+        cargo test --locked --features all-tests --test mixed two_versions_share_one_lock -- --ignored --nocapture
 }
 export -f before_and_now
 

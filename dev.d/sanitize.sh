@@ -32,7 +32,7 @@ sanitizer() {
         "RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised" CARGO_INCREMENTAL=0
         PORTALOCK_CC=clang "PORTALOCK_CFLAGS=-fsanitize=$1 -fno-omit-frame-pointer"
         "PORTALOCK_LDFLAGS=-rdynamic -Wl,--whole-archive $runtime -Wl,--no-whole-archive -ldl -lm -lrt"
-        cargo test --locked --no-fail-fast --target "$(host)" "--config=target.$(host).runner='dev.d/process-per-test'")
+        cargo test --locked --features all-tests --no-fail-fast --target "$(host)" "--config=target.$(host).runner='dev.d/process-per-test'")
 }
 
 # watched NAME: runs the tests with RUN.
@@ -70,7 +70,7 @@ sanitize_tsan() {
 sanitize_valgrind() {
     prepare "valgrind" need_valgrind || return
     tests "valgrind: the C programs" "${WATCHED[@]}" PORTALOCK_VALGRIND=1 \
-        cargo test --locked --no-fail-fast --test programs -- c_api:: hosts:: --test-threads 1 "${SKIP[@]}"
+        cargo test --locked --features all-tests --no-fail-fast --test programs -- c_api:: hosts:: --test-threads 1 "${SKIP[@]}"
 }
 
 # Miri is an interpreter without most system calls. So it runs only the protocol and other code without I/O.

@@ -1,27 +1,37 @@
 //! Tests of the Rust API against a real server. They show exclusion, the order of waiters,
-//! hand-overs, timeouts, losses and error messages. Each test starts its own server.
+//! hand-overs, timeouts, losses and error messages. Each test starts its own server. Without the
+//! feature `all-tests`, only those are built that take little time and need no other program.
 //!
 //! Variables:
-//! * `PORTALOCK_SERVER`: the server program. The default is `redis-server`.
+//! * `PORTALOCK_SERVER`: the server program. The default is `redis-server` or `valkey-server`.
 //! * `PORTALOCK_RESP2`: all locks use two connections, as for a server without RESP3.
 //! * `PORTALOCK_IN_MEMORY`: locks of the memory transport instead of a server. `needs-a-server.txt`
 //!   lists the tests that cannot run this way.
 //! * `PORTALOCK_SEED`: repeats the random choices of a run.
 //! * `PORTALOCK_STORM_SECONDS`: how long each test in `faults::storm` runs.
 
+// The tests that are left out share these helpers.
+#![cfg_attr(not(feature = "all-tests"), allow(dead_code, unused_imports))]
+
 #[path = "../support/mod.rs"]
 #[macro_use]
 mod support;
 
 mod api;
+#[cfg(feature = "all-tests")]
 mod connections;
 mod faults;
 mod grants;
 mod logged;
+#[cfg(feature = "all-tests")]
 mod pages;
+#[cfg(feature = "all-tests")]
 mod recipes;
+#[cfg(feature = "all-tests")]
 mod reconnect;
+#[cfg(feature = "all-tests")]
 mod scale;
+#[cfg(feature = "all-tests")]
 mod servers;
 
 use std::time::Duration;

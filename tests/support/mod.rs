@@ -58,10 +58,28 @@ impl Drop for SetAtEnd<'_> {
     }
 }
 
-/// Returns the server program: `redis-server`, or the value of `PORTALOCK_SERVER` (see `./dev
-/// cousins`).
+/// Returns the value of `PORTALOCK_SERVER` (see `./dev cousins`), or else the installed server.
+/// Without a server it ends the process, because each test would fail for the same reason.
 pub fn server_program() -> String {
-    std::env::var("PORTALOCK_SERVER").unwrap_or_else(|_| "redis-server".to_owned())
+    static PROGRAM: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+        std::env::var("PORTALOCK_SERVER").ok().or_else(installed_server).unwrap_or_else(|| {
+            // The harness would keep the output of `eprintln!` until the test ends.
+            let advice = "\nThese tests need redis-server or valkey-server. Please install one.\n";
+            let _ = std::io::Write::write_all(&mut std::io::stderr(), advice.as_bytes());
+            std::process::exit(1)
+        })
+    });
+    PROGRAM.clone()
+}
+
+fn installed_server() -> Option<String> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    // openSUSE and Gentoo install the server outside of an ordinary user's PATH.
+    let folders = Vec::from_iter(std::env::split_paths(&path).chain(["/usr/sbin".into()]));
+    ["redis-server", "valkey-server"].iter().find_map(|name| {
+        let program = folders.iter().map(|folder| folder.join(name)).find(|file| file.is_file())?;
+        program.into_os_string().into_string().ok()
+    })
 }
 
 /// A redis-server for one test. It ends with this value, and with this process, even after a crash.
