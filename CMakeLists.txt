@@ -136,6 +136,8 @@ endif()
 
 # This runs with every build, because only cargo knows whether its output is up to date.
 add_custom_target(portalock_build ALL
+  COMMAND "${CMAKE_COMMAND}" "-DCARGO=${CARGO}" "-DBUILD=${CMAKE_BINARY_DIR}"
+          -P "${CMAKE_CURRENT_SOURCE_DIR}/cmake/check-cargo.cmake"
   COMMAND "${CMAKE_COMMAND}" -E env "CARGO_TARGET_DIR=${cargo_dir}" ${cargo_settings}
           "${CARGO}" ${cargo_args} ${PORTALOCK_CARGO_ARGS}
   COMMAND "${CMAKE_COMMAND}" -E make_directory "${library_dir}"

@@ -34,6 +34,7 @@ begin_all_seeds() {
 
 cmd_check() {
     [ $# = 0 ] || misused
+    name_missing need_rust need_for_check need_bench || exit
     count_steps
     begin_all_seeds
     choose_runner

@@ -126,6 +126,7 @@ build_demo() {
 }
 
 cmd_demo() {
+    name_missing need_rust need_redis || exit
     if ! need_rust || ! need_redis; then exit 1; fi
     trap end_demo EXIT
     trap 'exit 130' INT TERM HUP

@@ -46,6 +46,7 @@ need_for_tests() {
 
 cmd_test() {
     [ $# = 0 ] || misused
+    name_missing need_rust need_for_tests || exit
     count_steps
     build_tests
     # tests/support/effort.rs explains it.

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Installs missing tools. Each function prints an error and returns non-zero if it fails.
 
+can_be_root() { [ "$(id -u)" = 0 ] || command -v sudo >/dev/null; }
+
 as_root() {
     if [ "$(id -u)" = 0 ]; then
         "$@"
@@ -19,17 +21,34 @@ update_package_lists() {
 
 # install PACKAGE...: installs Debian packages, and starts no service.
 install() {
-    echo "dev: installing Debian packages: $*"
+    if [ -n "${LISTS_PACKAGES:-}" ]; then
+        printf '%s\n' "$@" >&3
+        return
+    fi
     if ! command -v apt-get >/dev/null; then
         echo "dev: there is no apt-get here; please install what corresponds to: $*" >&2
         return 1
     fi
+    if ! can_be_root; then
+        echo "dev: packages are missing; please run as root: apt-get update && apt-get install --no-install-recommends $*" >&2
+        return 1
+    fi
+    echo "dev: installing Debian packages: $*"
     if ! update_package_lists ||
         ! as_root env DEBIAN_FRONTEND=noninteractive SYSTEMD_OFFLINE=1 RUNLEVEL=1 \
             apt-get install -y -qq --no-install-recommends "$@" >/dev/null; then
         echo "dev: apt-get could not install: $*" >&2
         return 1
     fi
+}
+
+# name_missing FUNCTION...: without root, names the Debian packages that these functions lack in one command, and fails.
+# The functions themselves would stop at the first gap, and the user would have to come back for each further one.
+name_missing() {
+    ! can_be_root || return 0
+    local missing one
+    mapfile -t missing < <(for one; do LISTS_PACKAGES=1 "$one" 3>&1 >/dev/null 2>&1; done | sort -u)
+    [ ${#missing[@]} = 0 ] || install "${missing[@]}"
 }
 
 # need COMMAND PACKAGE ...: installs each package whose command is missing.

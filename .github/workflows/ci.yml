@@ -23,6 +23,14 @@ jobs:
       - run: .ci/setup
       - run: .ci/run
 
+  oldest-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    container: rust:1.88-bookworm
+    steps:
+      - uses: actions/checkout@v7
+      - run: cargo build --locked --features command
+
   macos:
     runs-on: macos-15
     timeout-minutes: 60

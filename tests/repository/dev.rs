@@ -143,3 +143,12 @@ fn a_filter_builds_only_the_suites_that_can_have_its_tests() {
         dev: a filter is the name of a suite";
     assert!(!passed && said.starts_with(chosen), "{said}");
 }
+
+#[test]
+fn a_user_without_root_gets_one_command_for_all_missing_packages() {
+    let (passed, said) = run("
+        can_be_root() { false; }
+        needs() { need no-such-program one sh dash && need nor-this two; }
+        name_missing needs");
+    assert!(!passed && said.ends_with(" one two\n") && said.lines().count() == 1, "{said}");
+}

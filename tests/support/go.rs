@@ -34,9 +34,8 @@ fn furnish(home: &Path) {
     }
     let package = format!(
         "Name: portalock\nDescription: distributed locks\nVersion: {}\n\
-         Libs: -L\"{}\" -lportalock\nCflags: -I\"{}\"\n",
+         Libs: -lportalock\nCflags: -I\"{}\"\n",
         env!("CARGO_PKG_VERSION"),
-        lib.display(),
         root().join("include").display(),
     );
     std::fs::write(draft.path().join("portalock.pc"), package).unwrap();
@@ -49,6 +48,8 @@ pub fn command(folder: &str) -> Command {
     command
         .current_dir(root().join(folder))
         .env("PKG_CONFIG_PATH", home().join("lib"))
+        // Go 1.19 splits a folder with a space in two if it comes from pkg-config.
+        .env("LIBRARY_PATH", home().join("lib"))
         .env("LD_LIBRARY_PATH", home().join("lib"))
         .env("GOCACHE", home().join("cache"))
         .env("GOPATH", home().join("path"))
