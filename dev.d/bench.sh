@@ -49,12 +49,12 @@ build_pairs() {
     # linkers do not.
     cp -f "$1" "$lib/libportalock.so.0" && cp -f "$2" "$BENCH_PAIR/portalock" &&
         ln -sf libportalock.so.0 "$lib/libportalock.so" || return
-    printf 'Name: portalock\nDescription: distributed locks\nVersion: 0\nLibs: -L"%s" -lportalock\nCflags: -I"%s"\n' \
-        "$lib" "$PWD/include" >"$lib/portalock.pc" || return
+    printf 'Name: portalock\nDescription: distributed locks\nVersion: 0\nLibs: -lportalock\nCflags: -I"%s"\n' \
+        "$PWD/include" >"$lib/portalock.pc" || return
     cc -std=c11 -D_GNU_SOURCE -O2 -Wall -Wextra -Werror -Iinclude bench/pair/pair.c \
         -o "$BENCH_PAIR/C" "-L$lib" -lportalock || return
     (cd bench/pair/go &&
-        PKG_CONFIG_PATH=$lib GOCACHE=$TARGET/debug/go/cache GOPATH=$BENCH_PAIR/path GOPROXY=off GOENV=off \
+        PKG_CONFIG_PATH=$lib LIBRARY_PATH=$lib GOCACHE=$TARGET/debug/go/cache GOPATH=$BENCH_PAIR/path GOPROXY=off GOENV=off \
             GOWORK=off GOTOOLCHAIN=local GOFLAGS='' CGO_ENABLED=1 go build -o "$BENCH_PAIR/Go" .)
 }
 

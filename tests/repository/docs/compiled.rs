@@ -210,7 +210,8 @@ fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
     let source = write(dir, "snippet.rs", text);
     let program = dir.join("program");
     let mut command = Command::new(std::env::var_os("RUSTC").unwrap_or("rustc".into()));
-    command.args(["--edition", "2024", "--extern"]);
+    // Many projects have this edition, in which temporaries outlive the variables of their block.
+    command.args(["--edition", "2021", "--extern"]);
     command.arg(format!("portalock={}", library().with_extension("rlib").display()));
     command.arg("-L").arg(format!("dependency={}", library().parent().unwrap().display()));
     run(position, command.arg(source).arg("-o").arg(&program));
