@@ -1,5 +1,5 @@
-//! Sets the soname of the shared library, and keeps the library loaded after `dlclose`. With the feature `command`,
-//! also makes the completions and manual pages of the command.
+//! Sets the soname of the shared library, and keeps the library loaded after `dlclose`. With the
+//! feature `command`, also makes the completions and manual pages of the command.
 
 #[cfg(feature = "command")]
 #[allow(dead_code)]

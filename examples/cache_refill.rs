@@ -2,8 +2,8 @@
 //!
 //!     cache_refill URL NAME FILE
 //!
-//! FILE is the cache: one line. It is stale if the file does not exist. Readers share the lock, and the one that
-//! refills the cache holds it exclusively.
+//! FILE is the cache: one line. It is stale if the file does not exist. Readers share the lock, and
+//! the one that refills the cache holds it exclusively.
 
 use std::error::Error;
 use std::path::Path;
@@ -25,7 +25,8 @@ fn reads(lock: &Lock, path: &Path) -> Result<bool, Box<dyn Error>> {
     Ok(value.is_some())
 }
 
-/// Returns whether this process has refilled the cache. Another one may have done it during the wait.
+/// Returns whether this process has refilled the cache. Another one may have done it during the
+/// wait.
 fn refills(lock: &Lock, path: &Path) -> Result<bool, Box<dyn Error>> {
     lock.acquire_mode(Mode::Exclusive, Wait::Forever)?;
     let stale = cached(path).is_none();

@@ -1,5 +1,5 @@
-//! A daemon with one thread. It works on many shards, and each shard has a lock. If two of these daemons run, the
-//! second takes over when the first ends or dies.
+//! A daemon with one thread. It works on many shards, and each shard has a lock. If two of these
+//! daemons run, the second takes over when the first ends or dies.
 //!
 //!     event_loop URL PREFIX COUNT
 //!

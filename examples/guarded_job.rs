@@ -2,8 +2,8 @@
 //!
 //!     guarded_job URL NAME MILLISECONDS [LABEL]
 //!
-//! Waits for the lock without a limit, works for MILLISECONDS, and releases it. Exit status: 0 done, 1 no lock, 2 wrong
-//! usage, 3 the lock was lost during the work.
+//! Waits for the lock without a limit, works for MILLISECONDS, and releases it. Exit status: 0
+//! done, 1 no lock, 2 wrong usage, 3 the lock was lost during the work.
 
 use std::process::{ExitCode, id};
 use std::thread::sleep;
@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Error, Lock, LockOptions, Result, State, Status, Wait};
 
-/// Prints who holds the lock while this job waits. If the server gives no answer, nothing is printed.
+/// Prints who holds the lock while this job waits. If the server gives no answer, nothing is
+/// printed.
 fn say_who_is_there(client: &Client, name: &str) {
     for holder in client.holders(name, Duration::from_millis(500)).unwrap_or_default() {
         let what = if holder.state == State::Held { "hold it" } else { "wait" };

@@ -2,10 +2,12 @@
 //!
 //!     leader URL NAME ROUNDS MILLISECONDS
 //!
-//! Campaigns, leads for MILLISECONDS, and steps down. Does this ROUNDS times. After a lost term the campaign goes on.
+//! Campaigns, leads for MILLISECONDS, and steps down. Does this ROUNDS times. After a lost term the
+//! campaign goes on.
 //!
-//! A leader that is cut off from the server learns of it after the session timeout. The next one starts no sooner
-//! than the grace after that, so the work has to stop within the grace (500 ms by default).
+//! A leader that is cut off from the server learns of it after the session timeout. The next one
+//! starts no sooner than the grace after that, so the work has to stop within the grace (500 ms by
+//! default).
 
 use std::process::{ExitCode, id};
 use std::sync::mpsc::channel;

@@ -1,8 +1,9 @@
-//! Distributed locks over a Redis server. A lock is held by a live subscription, not by a key that expires.
+//! Distributed locks over a Redis server. A lock is held by a live subscription, not by a key that
+//! expires.
 //!
-//! A [`Client`] has the settings for one server, and makes [`Lock`]s. A lock is held until it is released or
-//! dropped, or until its connection is lost. A loss is reported by [`Lock::on_lost`], [`Lock::is_held`] and
-//! [`Lock::release`].
+//! A [`Client`] has the settings for one server, and makes [`Lock`]s. A lock is held until it is
+//! released or dropped, or until its connection is lost. A loss is reported by [`Lock::on_lost`],
+//! [`Lock::is_held`] and [`Lock::release`].
 //!
 //! ```no_run
 //! use portalock::{Client, ClientOptions, LockOptions, Wait};
@@ -16,8 +17,8 @@
 //! # }
 //! ```
 //!
-//! All threads can use the same clients and locks. After a fork, the clients and locks of the parent return
-//! [`Status::Forked`] in the child, and the parent keeps its locks.
+//! All threads can use the same clients and locks. After a fork, the clients and locks of the
+//! parent return [`Status::Forked`] in the child, and the parent keeps its locks.
 #![warn(missing_docs)]
 #![warn(unsafe_op_in_unsafe_fn)]
 

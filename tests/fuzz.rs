@@ -1,5 +1,5 @@
-//! Runs the fuzz targets with their first inputs, and with random ones. `./dev fuzz` searches for inputs that reach more
-//! of the code.
+//! Runs the fuzz targets with their first inputs, and with random ones. `./dev fuzz` searches for
+//! inputs that reach more of the code.
 
 #[path = "../fuzz/targets/cabi/mod.rs"]
 mod cabi;

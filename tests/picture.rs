@@ -1,5 +1,6 @@
-//! Proves that the picture of the protocol is true: `docs/pictures/acquire.dot` shows the states, changes and messages
-//! that src/protocol has. The checked-in SVG file was drawn from it. Needs no server.
+//! Proves that the picture of the protocol is true: `docs/pictures/acquire.dot` shows the states,
+//! changes and messages that src/protocol has. The checked-in SVG file was drawn from it. Needs no
+//! server.
 
 #[path = "support/dice.rs"]
 mod dice;

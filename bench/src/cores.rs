@@ -2,9 +2,11 @@
 
 use std::sync::{Arc, Weak};
 
-/// Does this work while the process and its new children run only on this processor. The first has the number 0.
+/// Does this work while the process and its new children run only on this processor. The first has
+/// the number 0.
 pub fn on_core<T>(number: usize, work: impl FnOnce() -> T) -> T {
-    // SAFETY: an empty set is valid. The system refuses the set if there is no such processor, and that changes nothing.
+    // SAFETY: an empty set is valid. The system refuses the set if there is no such processor, and
+    // that changes nothing.
     let one = unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
         libc::CPU_SET(number, &mut set);
@@ -16,8 +18,9 @@ pub fn on_core<T>(number: usize, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Lets a thread spin on each processor while nothing else wants to run there, until the result is dropped. A virtual
-/// processor that sleeps has to wait for its host when it wakes, and that time would decide most figures.
+/// Lets a thread spin on each processor while nothing else wants to run there, until the result is
+/// dropped. A virtual processor that sleeps has to wait for its host when it wakes, and that time
+/// would decide most figures.
 pub fn keep_awake() -> Arc<()> {
     let is_wanted = Arc::new(());
     for number in 0..std::thread::available_parallelism().map_or(1, usize::from) {
@@ -37,7 +40,8 @@ fn spin_while(is_wanted: &Weak<()>) {
     }
 }
 
-/// Lets this process and its future children run only on the processors of `set`. Returns those before.
+/// Lets this process and its future children run only on the processors of `set`. Returns those
+/// before.
 fn run_on(set: libc::cpu_set_t) -> libc::cpu_set_t {
     // SAFETY: plain calls on local sets of the right size. An empty set is valid.
     unsafe {

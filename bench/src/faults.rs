@@ -1,4 +1,5 @@
-//! Injects one fault into a held lock, and finds out whether two processes then believe that they hold it.
+//! Injects one fault into a held lock, and finds out whether two processes then believe that they
+//! hold it.
 pub mod etcd;
 pub mod failover;
 pub mod member;
@@ -11,7 +12,8 @@ use crate::proxy::Proxy;
 use crate::work::{RECONNECT, now};
 use etcd::{ETCD, Etcdctl};
 
-/// How long a trial goes on after the start of its fault, in nanoseconds. It is longer than any lease.
+/// How long a trial goes on after the start of its fault, in nanoseconds. It is longer than any
+/// lease.
 const WATCH: u64 = 13_000_000_000;
 /// How long the first holder may take to get its free lock on a busy machine, in nanoseconds.
 const START: u64 = 120_000_000_000;

@@ -1,4 +1,5 @@
-//! The sections of docs/performance.md and docs/internals/measurements.md, and what their measurements share.
+//! The sections of docs/performance.md and docs/internals/measurements.md, and what their
+//! measurements share.
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -121,8 +122,8 @@ impl Bench {
         (0..n).map(|_| Worker::contender(who, &self.server.url, name, count, hold_us)).collect()
     }
 
-    /// Measures PINGs of a client that uses no lock, and pauses before each. There is at least one. `is_over` gets their
-    /// number.
+    /// Measures PINGs of a client that uses no lock, and pauses before each. There is at least one.
+    /// `is_over` gets their number.
     fn pings(&self, pause: Duration, is_over: impl Fn(usize) -> bool) -> Vec<u64> {
         let mut ping = peer("ping", &self.server.url, "");
         let mut spans = Vec::new();

@@ -73,7 +73,8 @@ fn main() {
         if !only.is_empty() && !only.contains(&name) {
             continue;
         }
-        // The languages share one processor with the server, and a runtime that yields would give it to the spinning thread.
+        // The languages share one processor with the server, and a runtime that yields would give
+        // it to the spinning thread.
         let _awake = (!quick && name != "languages").then(cores::keep_awake);
         let (origin, is_alone) = (origin.clone(), !only.is_empty());
         // A section that fails takes its processes with it, and the others still run.

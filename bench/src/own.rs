@@ -8,7 +8,8 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 
 use crate::work::connect;
 
-/// The time between the health checks of a lock with default options: a quarter of its session timeout.
+/// The time between the health checks of a lock with default options: a quarter of its session
+/// timeout.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the bytes of this process that are in memory.
@@ -52,8 +53,9 @@ pub fn hold(url: &str, count: usize, shared: bool) {
     println!("{}", first.is_held() && others.iter().all(Lock::is_held));
 }
 
-/// Checks as many subscriptions as [`hold`] has, on sockets and without a library: it publishes a message to each of them
-/// in every [`CHECK_INTERVAL`], and reads it. Prints a line before that. Ends when a line comes on the standard input.
+/// Checks as many subscriptions as [`hold`] has, on sockets and without a library: it publishes a
+/// message to each of them in every [`CHECK_INTERVAL`], and reads it. Prints a line before that.
+/// Ends when a line comes on the standard input.
 pub fn check_sockets(url: &str, count: usize) {
     raise_file_limit();
     let subscribe = |i: usize| {
@@ -80,8 +82,8 @@ pub fn check_sockets(url: &str, count: usize) {
     let _ = std::io::stdin().read_line(&mut String::new());
 }
 
-/// Asks `count` times whether a lock is held, and prints the nanoseconds of one call. In a trace of the system calls,
-/// `getppid` marks the start and the end.
+/// Asks `count` times whether a lock is held, and prints the nanoseconds of one call. In a trace of
+/// the system calls, `getppid` marks the start and the end.
 pub fn ask_is_held(url: &str, count: u32) {
     let client = Client::new(url, ClientOptions::new()).unwrap();
     let lock = client.lock("is-held", LockOptions::new()).unwrap();

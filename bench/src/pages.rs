@@ -5,7 +5,8 @@ use crate::report::Report;
 
 /// Returns the files that show a section, each with its new text.
 ///
-/// A run of all sections puts its `origin` on the page once. A section that is measured alone names its own.
+/// A run of all sections puts its `origin` on the page once. A section that is measured alone names
+/// its own.
 pub fn updated(
     section: &str,
     report: &Report,

@@ -30,7 +30,8 @@ pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// Starts a server with this port and folder. Returns the process when it listens, or `None` if it has ended.
+/// Starts a server with this port and folder. Returns the process when it listens, or `None` if it
+/// has ended.
 type Launch = fn(u16, &Path) -> Option<Child>;
 
 /// A server for one run, on loopback TCP.
@@ -63,7 +64,8 @@ impl Server {
         Self::launch_with(&[], "Ready to accept connections", port, dir)
     }
 
-    /// Starts a redis-server with these first arguments, and waits for the words `ready` in its log.
+    /// Starts a redis-server with these first arguments, and waits for the words `ready` in its
+    /// log.
     pub fn launch_with(first: &[&str], ready: &str, port: u16, dir: &Path) -> Option<Child> {
         let mut command = Command::new("redis-server");
         command
@@ -88,12 +90,14 @@ impl Server {
         self.child = (self.launch)(self.port, self.dir.path()).expect("the server does not start");
     }
 
-    /// Returns a URL by which each round trip to the server takes `round_trip` longer. It works until the calling thread ends.
+    /// Returns a URL by which each round trip to the server takes `round_trip` longer. It works
+    /// until the calling thread ends.
     pub fn distant_url(&self, round_trip: Duration) -> String {
         Proxy::far(self.port, round_trip).url()
     }
 
-    /// Notes that the server has been the master for long. So the first lock with `reconnect` need not wait.
+    /// Notes that the server has been the master for long. So the first lock with `reconnect` need
+    /// not wait.
     pub fn settle(&self) {
         let mut connection = self.connection();
         let text: String = redis::cmd("INFO").arg("replication").query(&mut connection).unwrap();

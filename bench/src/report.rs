@@ -5,7 +5,8 @@ use std::process::Command;
 struct Table {
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
-    /// The names of the rows and columns that the page leaves out. That of the first column stands for the whole table.
+    /// The names of the rows and columns that the page leaves out. That of the first column stands
+    /// for the whole table.
     details: Vec<String>,
 }
 

@@ -197,8 +197,8 @@ fn cold(who: &str, url: &str, name: &str) -> serde_json::Value {
     span(begin).into()
 }
 
-/// Returns `[[enter, leave, asked], ...]` by the monotonic clock, which all processes share. The work
-/// starts at a line on the standard input.
+/// Returns `[[enter, leave, asked], ...]` by the monotonic clock, which all processes share. The
+/// work starts at a line on the standard input.
 fn contend(peer: &mut dyn Peer, count: usize, hold: Duration) -> serde_json::Value {
     println!("ready");
     let _ = BufReader::new(std::io::stdin()).read_line(&mut String::new());

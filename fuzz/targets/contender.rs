@@ -286,7 +286,8 @@ struct Watch {
     in_line: bool,
     /// Whether an heir has taken over. It may join as a newcomer, and so go into the line again.
     has_heir: bool,
-    /// Whether the latest join is a visit from the line, to which the contender has not returned yet.
+    /// Whether the latest join is a visit from the line, to which the contender has not returned
+    /// yet.
     visiting: bool,
     /// The number of the latest ping.
     asked: Option<u32>,
@@ -327,7 +328,8 @@ impl Watch {
         Ok(())
     }
 
-    /// Lets the next request on a shared connection take over the contender, if it may. Returns whether it has.
+    /// Lets the next request on a shared connection take over the contender, if it may. Returns
+    /// whether it has.
     fn offer_to_heir(&mut self, u: &mut Unstructured) -> Result<bool> {
         let Some(shared_id) = self.contender.shared_id() else { return Ok(false) };
         let timing = Timing { non_blocking: false, ..timing(u)? };

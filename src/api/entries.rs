@@ -1,5 +1,5 @@
-//! For the `portalock` command: access to a hold's periods and reservations, and their removal once the job is known to be dead.
-//! Not part of the stable interface.
+//! For the `portalock` command: access to a hold's periods and reservations, and their removal once
+//! the job is known to be dead. Not part of the stable interface.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,8 +11,9 @@ use crate::protocol::StoredEntry;
 use crate::protocol::hold::Storage;
 
 impl Lock {
-    /// Stores a period of `span` for the held lock, as `hold_at_least` does, but the release still leaves the lock channel at
-    /// once. Returns whether the server has stored it. Fails as [`verify`](Self::verify), and can then be called again.
+    /// Stores a period of `span` for the held lock, as `hold_at_least` does, but the release still
+    /// leaves the lock channel at once. Returns whether the server has stored it. Fails as
+    /// [`verify`](Self::verify), and can then be called again.
     #[doc(hidden)]
     pub fn store_period(&self, span: Duration, timeout: Duration) -> Result<bool> {
         let until = Instant::now() + timeout.min(MAX_SPAN);
@@ -26,8 +27,8 @@ impl Lock {
         }
     }
 
-    /// Begins to remove the periods of a lock that is held or lost, as [`release_unused`](Self::release_unused) does. Returns
-    /// whether it had any.
+    /// Begins to remove the periods of a lock that is held or lost, as
+    /// [`release_unused`](Self::release_unused) does. Returns whether it had any.
     #[doc(hidden)]
     pub fn give_period_back(&self) -> bool {
         self.core.give_period_back(None)
@@ -39,7 +40,8 @@ impl Lock {
         self.core.parts().iter().filter_map(|part| part.reservation()).collect()
     }
 
-    /// Declares that the work of a lost hold has stopped, so others need not wait for the rest of its grace.
+    /// Declares that the work of a lost hold has stopped, so others need not wait for the rest of
+    /// its grace.
     #[doc(hidden)]
     pub fn end_grace(&self) {
         for part in &self.core.parts() {
@@ -49,8 +51,8 @@ impl Lock {
 }
 
 impl Client {
-    /// Removes reservations and periods, even those of another process. The work under their holds must have stopped, because
-    /// other clients can get the locks at once.
+    /// Removes reservations and periods, even those of another process. The work under their holds
+    /// must have stopped, because other clients can get the locks at once.
     #[doc(hidden)]
     pub fn remove_entries(&self, entries: &[StoredEntry], timeout: Duration) -> Result<()> {
         let until = Instant::now() + timeout.min(MAX_SPAN);

@@ -10,11 +10,12 @@ use crate::lock::driver::{EventKind, Operation, start_async};
 use crate::lock::state::{HoldId, Release, not_held_error};
 use crate::protocol::Mode;
 
-/// A guard for exactly one grant of a [`Lock`]. After a loss it neither sees nor ends a later hold of the same
-/// object. It can be sent to another thread.
+/// A guard for exactly one grant of a [`Lock`]. After a loss it neither sees nor ends a later hold
+/// of the same object. It can be sent to another thread.
 ///
-/// Dropping it releases the lock and never waits. Only [`release`](Self::release) reports a loss. The lock object
-/// remembers the latest 64 lost holds; an older one gets `NotHeld` in place of `Lost`.
+/// Dropping it releases the lock and never waits. Only [`release`](Self::release) reports a loss.
+/// The lock object remembers the latest 64 lost holds; an older one gets `NotHeld` in place of
+/// `Lost`.
 #[derive(Debug)]
 #[must_use = "dropping the hold releases the lock"]
 pub struct Hold<'a> {
@@ -34,12 +35,14 @@ impl Lock {
         Ok(Hold { lock: self, id: self.core.clone().acquire(mode, wait)? })
     }
 
-    /// Like [`hold`](Self::hold), but can be awaited, on any runtime. The acquire begins at the first poll.
+    /// Like [`hold`](Self::hold), but can be awaited, on any runtime. The acquire begins at the
+    /// first poll.
     ///
-    /// Dropping the future cancels the acquire, and releases the lock if it was just granted. The object can be
-    /// acquired again at once.
+    /// Dropping the future cancels the acquire, and releases the lock if it was just granted. The
+    /// object can be acquired again at once.
     ///
-    /// The callback thread wakes the task. So a slow callback delays it, and a callback must not block on it.
+    /// The callback thread wakes the task. So a slow callback delays it, and a callback must not
+    /// block on it.
     pub async fn hold_async(&self, wait: Wait) -> Result<Hold<'_>> {
         self.hold_mode_async(self.handle().options.mode, wait).await
     }
@@ -48,8 +51,9 @@ impl Lock {
     pub async fn hold_mode_async(&self, mode: Mode, wait: Wait) -> Result<Hold<'_>> {
         self.check_process()?;
         let (id, end) = start_async(self.core.clone(), mode, wait)?;
-        // If the program drops this future, it never gets a `Hold` to release. `end` is then dropped first, and cancels the
-        // acquire. If the lock was granted already, dropping `unseen` releases it.
+        // If the program drops this future, it never gets a `Hold` to release. `end` is then
+        // dropped first, and cancels the acquire. If the lock was granted already, dropping
+        // `unseen` releases it.
         let unseen = Unseen { lock: self, id };
         end.await?;
         std::mem::forget(unseen);
@@ -63,7 +67,8 @@ impl Lock {
 }
 
 impl<'a> Hold<'a> {
-    /// Wraps a hold number from the C interface. C still owns the hold, so dropping the result releases nothing.
+    /// Wraps a hold number from the C interface. C still owns the hold, so dropping the result
+    /// releases nothing.
     pub(crate) fn from_raw(lock: &'a Lock, id: u64) -> ManuallyDrop<Self> {
         ManuallyDrop::new(Self { lock, id: HoldId(id) })
     }
@@ -78,7 +83,8 @@ impl<'a> Hold<'a> {
         self.lock.is_held() && self.is_latest()
     }
 
-    /// Whether this hold was lost at `hold_at_most`. Not for a lock that a forked child has inherited, because it locks a mutex.
+    /// Whether this hold was lost at `hold_at_most`. Not for a lock that a forked child has
+    /// inherited, because it locks a mutex.
     pub(crate) fn has_reached_limit(&self) -> bool {
         self.lock.handle().has_reached_limit(self.id)
     }
@@ -103,8 +109,9 @@ impl<'a> Hold<'a> {
         self.if_latest(self.lock.slots()).unwrap_or_default()
     }
 
-    /// Returns a value of the lock object, unless a later hold has begun. The value has to be read before this check: otherwise a
-    /// hold that begins in between could pass its value off as this one's.
+    /// Returns a value of the lock object, unless a later hold has begun. The value has to be read
+    /// before this check: otherwise a hold that begins in between could pass its value off as this
+    /// one's.
     fn if_latest<T>(&self, value: T) -> Option<T> {
         self.is_latest().then_some(value)
     }
@@ -134,7 +141,8 @@ impl<'a> Hold<'a> {
         self.lock.begin_end(Some(self.id), how)
     }
 
-    /// Like [`Lock::release`], for this hold. So it blocks if the server has been silent for a while.
+    /// Like [`Lock::release`], for this hold. So it blocks if the server has been silent for a
+    /// while.
     pub fn release(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);
         hold.lock.end(Some(hold.id), Release::Plain)
@@ -146,7 +154,8 @@ impl<'a> Hold<'a> {
         hold.lock.end_nowait(Some(hold.id))
     }
 
-    /// Like [`Lock::release_unused`], for this hold. The period of a lost hold stays if the object was acquired again.
+    /// Like [`Lock::release_unused`], for this hold. The period of a lost hold stays if the object
+    /// was acquired again.
     pub fn release_unused(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);
         hold.lock.check_process()?;
@@ -154,8 +163,9 @@ impl<'a> Hold<'a> {
     }
 
     pub(crate) fn begin_release_unused(&self) -> Operation {
-        // Through the C API, this can be called for a hold that was released already. The program may have done its work under
-        // that hold, so the period of `hold_at_least` must not be removed.
+        // Through the C API, this can be called for a hold that was released already. The program
+        // may have done its work under that hold, so the period of `hold_at_least` must not be
+        // removed.
         match self.verify(Duration::ZERO) {
             Err(error) if error.status() == Status::NotHeld => Err(error).into(),
             _ => self.lock.begin_end_unused(Some(self.id)),
@@ -168,14 +178,14 @@ impl<'a> Hold<'a> {
         hold.lock.end(Some(hold.id), Release::Confirmed(Instant::now() + timeout.min(MAX_SPAN)))
     }
 
-    /// Whether the lock object has begun no later acquire. Call this after reading the object's state: `true` then proves that
-    /// the state was that of this hold.
+    /// Whether the lock object has begun no later acquire. Call this after reading the object's
+    /// state: `true` then proves that the state was that of this hold.
     fn is_latest(&self) -> bool {
         self.lock.handle().latest_hold() == self.id
     }
 
-    /// Begins a verification or release. Returns `false` if it has succeeded at once, and `true` if the event queue gets its
-    /// result.
+    /// Begins a verification or release. Returns `false` if it has succeeded at once, and `true` if
+    /// the event queue gets its result.
     pub(crate) fn start(
         &self,
         begin: impl FnOnce(&Self) -> Operation,
@@ -188,8 +198,8 @@ impl<'a> Hold<'a> {
     }
 }
 
-/// Guards an async acquire. If its future is dropped after the grant but before it returns the `Hold`, this releases the lock and
-/// removes its period.
+/// Guards an async acquire. If its future is dropped after the grant but before it returns the
+/// `Hold`, this releases the lock and removes its period.
 struct Unseen<'a> {
     lock: &'a Lock,
     id: HoldId,
@@ -197,7 +207,8 @@ struct Unseen<'a> {
 
 impl Drop for Unseen<'_> {
     fn drop(&mut self) {
-        // Do not wait for the removal of the period, as `release_unused` may: dropping a future must not block.
+        // Do not wait for the removal of the period, as `release_unused` may: dropping a future
+        // must not block.
         if self.lock.check_process().is_ok() {
             self.lock.core.give_period_back(Some(self.id));
             let _ = self.lock.end(Some(self.id), Release::Abandon);

@@ -15,16 +15,20 @@ use crate::protocol::Mode;
 
 /// A named lock of a client. All threads can use the same lock. Dropping it releases the lock.
 ///
-/// A hold belongs to the object, and not to a thread. After a loss, any thread can acquire the object again, and
-/// [`release`](Self::release) ends that new hold. The guard of [`hold`](Self::hold) ends only its own.
+/// A hold belongs to the object, and not to a thread. After a loss, any thread can acquire the
+/// object again, and [`release`](Self::release) ends that new hold. The guard of
+/// [`hold`](Self::hold) ends only its own.
 ///
-/// The object runs one acquire at a time. Threads or tasks that wait for each other need an object each.
+/// The object runs one acquire at a time. Threads or tasks that wait for each other need an object
+/// each.
 ///
-/// A [semaphore](crate::Client::semaphore) and a [lock set](crate::Client::lock_set) are objects of this type too.
+/// A [semaphore](crate::Client::semaphore) and a [lock set](crate::Client::lock_set) are objects of
+/// this type too.
 pub struct Lock {
     pub(super) core: Arc<dyn Lockable>,
-    /// After a release, a member may stay on the lock channel until its period ends. This reference keeps such members of the
-    /// client there while this object lives, even if the client is dropped. Set only with `hold_at_least`.
+    /// After a release, a member may stay on the lock channel until its period ends. This reference
+    /// keeps such members of the client there while this object lives, even if the client is
+    /// dropped. Set only with `hold_at_least`.
     _lingering: Option<Arc<LingeringLocks>>,
 }
 
@@ -64,8 +68,8 @@ impl Lock {
         &self.handle().tally
     }
 
-    /// Ends a hold whose job has not started, and removes its period. If the hold's connection is gone, this waits until another
-    /// connection has removed the period.
+    /// Ends a hold whose job has not started, and removes its period. If the hold's connection is
+    /// gone, this waits until another connection has removed the period.
     pub(crate) fn end_unused(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
         self.begin_end_unused(only).wait()
@@ -89,28 +93,30 @@ impl Lock {
         })
     }
 
-    /// For the command, before it exits: waits up to 2 s until the server has removed the lock's old reservations and unused
-    /// periods. An exit would interrupt the removal. Fails if an entry may still be on the server.
+    /// For the command, before it exits: waits up to 2 s until the server has removed the lock's
+    /// old reservations and unused periods. An exit would interrupt the removal. Fails if an entry
+    /// may still be on the server.
     #[doc(hidden)]
     pub fn await_removals(&self) -> Result<()> {
         Operation::removals(&self.core.parts()).wait()
     }
 
-    /// For the command: sets a function that is told why an acquire waits. Like a log handler, it must neither block nor call the
-    /// library. A second listener is ignored.
+    /// For the command: sets a function that is told why an acquire waits. Like a log handler, it
+    /// must neither block nor call the library. A second listener is ignored.
     #[doc(hidden)]
     pub fn on_wait(&self, listener: fn(WaitReason<'_>)) {
         let _ = self.core.handle().on_wait.set(Box::new(listener));
     }
 
-    /// For the command: the error that keeps the acquire from using the server, and since when it has had no answer. `None` while
-    /// the acquire waits for members, a period or a pause.
+    /// For the command: the error that keeps the acquire from using the server, and since when it
+    /// has had no answer. `None` while the acquire waits for members, a period or a pause.
     #[doc(hidden)]
     pub fn outage(&self) -> Option<(Error, Instant)> {
         self.tally().outage()
     }
 
-    /// Ends a hold without asking the server. A hold that is past its deadline may have been lost, so that returns `Timeout`.
+    /// Ends a hold without asking the server. A hold that is past its deadline may have been lost,
+    /// so that returns `Timeout`.
     pub(super) fn end_nowait(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
         let is_overdue = self.core.certainty().is_some_and(|hold| hold.left.is_none());
@@ -122,8 +128,9 @@ impl Lock {
         Ok(())
     }
 
-    /// Closes a lock whose protected work has not started, and ends the period of its grant, so that others need not wait.
-    /// Cancelling the acquire and then releasing would not do: the grant could arrive after the release.
+    /// Closes a lock whose protected work has not started, and ends the period of its grant, so
+    /// that others need not wait. Cancelling the acquire and then releasing would not do: the grant
+    /// could arrive after the release.
     pub(crate) fn close_unused(&self) {
         self.close_by(|| self.end_unused(None));
     }
@@ -157,14 +164,14 @@ impl Lock {
         release.map(move |outcome| outcome.map_err(|error| core.handle().explain(hold, error)))
     }
 
-    /// Acquires the lock in the mode of its options. Waiters get the lock in the order in which they began to
-    /// wait. Blocks.
+    /// Acquires the lock in the mode of its options. Waiters get the lock in the order in which
+    /// they began to wait. Blocks.
     ///
     /// # Errors
     /// * `Active`: this object is being acquired, or is held.
     /// * `Timeout`: the time was up before the lock was free.
-    /// * `Locked`: another holder or waiter comes first, and this was the only attempt, or `fail_when_locked`
-    ///   is set.
+    /// * `Locked`: another holder or waiter comes first, and this was the only attempt, or
+    ///   `fail_when_locked` is set.
     /// * `Cancelled`: [`cancel`](Self::cancel) or [`close`](Self::close) ended the acquire.
     /// * Any other status says why the server could not be used.
     pub fn acquire(&self, wait: Wait) -> Result<()> {
@@ -182,8 +189,9 @@ impl Lock {
         self.acquire(Wait::Once)
     }
 
-    /// Starts an acquire, and returns at once. The keep-alive thread does the waiting. The result goes to
-    /// `done`, which runs on the callback thread. Without `done` it goes to the event queue of the client.
+    /// Starts an acquire, and returns at once. The keep-alive thread does the waiting. The result
+    /// goes to `done`, which runs on the callback thread. Without `done` it goes to the event queue
+    /// of the client.
     ///
     /// # Errors
     /// `done` is not called if this function fails.
@@ -202,11 +210,12 @@ impl Lock {
         self.core.clone().start(mode, wait, done).map(drop)
     }
 
-    /// Starts an acquire, and waits up to 3 ms for its end. Returns `true` if the lock is held. `false` means
-    /// that the acquire continues, and that the event queue of the client gets its result.
+    /// Starts an acquire, and waits up to 3 ms for its end. Returns `true` if the lock is held.
+    /// `false` means that the acquire continues, and that the event queue of the client gets its
+    /// result.
     ///
-    /// The calling thread asks the server itself. So a free lock needs no change of threads, and the thread
-    /// does not block for a lock that is in use.
+    /// The calling thread asks the server itself. So a free lock needs no change of threads, and
+    /// the thread does not block for a lock that is in use.
     ///
     /// # Errors
     /// No event follows if this function fails.
@@ -217,7 +226,8 @@ impl Lock {
         self.core.clone().start_here(self.check_start(mode, false)?, wait)
     }
 
-    /// Checks that the result of a started acquire has a callback or an event queue to go to. Returns the acquire's mode.
+    /// Checks that the result of a started acquire has a callback or an event queue to go to.
+    /// Returns the acquire's mode.
     pub(super) fn check_start(&self, mode: Option<Mode>, called_back: bool) -> Result<Mode> {
         self.handle().generation.check()?;
         if !called_back && self.handle().events.get().is_none() {
@@ -227,11 +237,11 @@ impl Lock {
         Ok(mode.unwrap_or(self.handle().options.mode))
     }
 
-    /// Closes the lock. Releases it if it is held, cancels an acquire that is running, and refuses further
-    /// ones with `Invalid`. Dropping the lock does the same.
+    /// Closes the lock. Releases it if it is held, cancels an acquire that is running, and refuses
+    /// further ones with `Invalid`. Dropping the lock does the same.
     ///
-    /// After this call there are no callbacks and no events of this lock. If a callback is running, the call
-    /// waits until it returns, unless the call comes from within a callback.
+    /// After this call there are no callbacks and no events of this lock. If a callback is running,
+    /// the call waits until it returns, unless the call comes from within a callback.
     pub fn close(&self) {
         self.close_by(|| self.end(None, Release::Abandon));
     }
@@ -244,32 +254,34 @@ impl Lock {
     /// Releases the lock.
     ///
     /// This can block, unlike [`release_nowait`](Self::release_nowait). The call waits for the
-    /// confirmation of the server if the last one is older than half of the unavailable timeout, or of the session
-    /// timeout. It waits for the longest of these two timeouts and 1 s. Without a confirmation by then, the lock
-    /// counts as lost.
+    /// confirmation of the server if the last one is older than half of the unavailable timeout, or
+    /// of the session timeout. It waits for the longest of these two timeouts and 1 s. Without a
+    /// confirmation by then, the lock counts as lost.
     ///
     /// # Errors
     /// * `NotHeld`: the lock was not held.
-    /// * `Lost`: the lock was lost while it was held. This is returned once; after that the lock can be
-    ///   acquired again.
+    /// * `Lost`: the lock was lost while it was held. This is returned once; after that the lock
+    ///   can be acquired again.
     pub fn release(&self) -> Result<()> {
         self.end(None, Release::Plain)
     }
 
-    /// Releases the lock, and never waits for the server. `Ok` means that [`is_held`](Self::is_held) was true, and that no
-    /// loss is known.
+    /// Releases the lock, and never waits for the server. `Ok` means that
+    /// [`is_held`](Self::is_held) was true, and that no loss is known.
     ///
     /// # Errors
     /// * As [`release`](Self::release).
-    /// * `Timeout`: the lock is released, but the server had not confirmed it within the session timeout.
+    /// * `Timeout`: the lock is released, but the server had not confirmed it within the session
+    ///   timeout.
     pub fn release_nowait(&self) -> Result<()> {
         self.end_nowait(None)
     }
 
-    /// Releases a lock whose job has not started, and removes its period of [`hold_at_least`](crate::LockOptions::hold_at_least),
-    /// so that another client can run the job. If the lock has no connection, as after a loss, the call waits up to 2 s for
-    /// another connection to remove the period. Otherwise it does not wait. The period of a shared hold stays, because it may be
-    /// another reader's too.
+    /// Releases a lock whose job has not started, and removes its period of
+    /// [`hold_at_least`](crate::LockOptions::hold_at_least), so that another client can run the
+    /// job. If the lock has no connection, as after a loss, the call waits up to 2 s for another
+    /// connection to remove the period. Otherwise it does not wait. The period of a shared hold
+    /// stays, because it may be another reader's too.
     ///
     /// # Errors
     /// As [`release`](Self::release).
@@ -281,39 +293,41 @@ impl Lock {
     ///
     /// # Errors
     /// * As [`release`](Self::release).
-    /// * `Timeout`: there was no confirmation within `timeout`. The release continues. It is unknown whether
-    ///   the lock was held until then.
+    /// * `Timeout`: there was no confirmation within `timeout`. The release continues. It is
+    ///   unknown whether the lock was held until then.
     pub fn release_wait(&self, timeout: Duration) -> Result<()> {
         self.end(None, Release::Confirmed(Instant::now() + timeout.min(MAX_SPAN)))
     }
 
-    /// Cancels an acquire of this lock that is running in another thread. The acquire returns `Cancelled`,
-    /// unless it gets the lock first. Does nothing if no acquire is running.
+    /// Cancels an acquire of this lock that is running in another thread. The acquire returns
+    /// `Cancelled`, unless it gets the lock first. Does nothing if no acquire is running.
     pub fn cancel(&self) {
         if self.handle().generation.is_ours() {
             self.core.cancel(None);
         }
     }
 
-    /// Returns whether the lock is held, as far as this process knows. Does not block, and makes no system
-    /// call.
+    /// Returns whether the lock is held, as far as this process knows. Does not block, and makes no
+    /// system call.
     ///
-    /// It is `false` as soon as the server has not confirmed the lock for the session timeout. If this process
-    /// stalled for that long and no other client has asked for the lock, the hold goes on after one round trip.
+    /// It is `false` as soon as the server has not confirmed the lock for the session timeout. If
+    /// this process stalled for that long and no other client has asked for the lock, the hold goes
+    /// on after one round trip.
     ///
-    /// A lock without a session timeout may be lost while this is `true`. [`check`](Self::check) does not have
-    /// this gap.
+    /// A lock without a session timeout may be lost while this is `true`. [`check`](Self::check)
+    /// does not have this gap.
     pub fn is_held(&self) -> bool {
         self.certain_for().is_some()
     }
 
-    /// Checks that the lock is still held, in the same way as [`release`](Self::release). Reads what the
-    /// server has sent. Asks the server only if it has sent no answer in the last half of the unavailable
-    /// timeout. `Ok` means that no other holder got the lock before this call.
+    /// Checks that the lock is still held, in the same way as [`release`](Self::release). Reads
+    /// what the server has sent. Asks the server only if it has sent no answer in the last half of
+    /// the unavailable timeout. `Ok` means that no other holder got the lock before this call.
     ///
     /// # Errors
     /// * As [`verify`](Self::verify).
-    /// * `Timeout`: the server did not answer within the unavailable timeout, or within 1 s if that is more.
+    /// * `Timeout`: the server did not answer within the unavailable timeout, or within 1 s if that
+    ///   is more.
     pub fn check(&self) -> Result<()> {
         self.handle().generation.check()?;
         self.core.clone().check(None).wait()
@@ -323,8 +337,8 @@ impl Lock {
     /// `timeout`.
     ///
     /// # Errors
-    /// * `Timeout`: the message did not come back in time. The lock may be lost, but the library does not
-    ///   give it up.
+    /// * `Timeout`: the message did not come back in time. The lock may be lost, but the library
+    ///   does not give it up.
     /// * `Lost`: the lock was lost. Every call returns this until the next release or acquire.
     /// * `NotHeld`: the lock is not held.
     pub fn verify(&self, timeout: Duration) -> Result<()> {
@@ -332,16 +346,16 @@ impl Lock {
         self.core.clone().check(Some(Instant::now() + timeout.min(MAX_SPAN))).wait()
     }
 
-    /// Returns how long ago the lock was last known to be held; `None` if it is not held. The time counts
-    /// from the sending of the latest command that the server has answered on the lock's connection. Does not
-    /// block, and makes no system call.
+    /// Returns how long ago the lock was last known to be held; `None` if it is not held. The time
+    /// counts from the sending of the latest command that the server has answered on the lock's
+    /// connection. Does not block, and makes no system call.
     pub fn verified_age(&self) -> Option<Duration> {
         let age = self.core.certainty()?.age;
         self.handle().generation.is_ours().then_some(age)
     }
 
-    /// Returns how long the hold is still certain if the server falls silent now; `None` if the lock is not held.
-    /// The grace comes after this time. Does not block, and makes no system call.
+    /// Returns how long the hold is still certain if the server falls silent now; `None` if the
+    /// lock is not held. The grace comes after this time. Does not block, and makes no system call.
     ///
     /// A connection that is reset, or a server that restarts, ends the hold earlier.
     pub fn certain_for(&self) -> Option<Duration> {
@@ -349,47 +363,52 @@ impl Lock {
         self.handle().generation.is_ours().then_some(left)
     }
 
-    /// Whether a writer waits for this lock, which this object holds as a reader. Also `true` if the server has to be asked and
-    /// does not answer within `timeout`. See `pl_lock_writer_waits` for the details.
+    /// Whether a writer waits for this lock, which this object holds as a reader. Also `true` if
+    /// the server has to be asked and does not answer within `timeout`. See `pl_lock_writer_waits`
+    /// for the details.
     #[doc(hidden)]
     pub fn writer_waits(&self, timeout: Duration) -> bool {
         self.core.parts().iter().any(|part| part.writer_waits(timeout))
     }
 
-    /// Sets a number that the events of this lock contain. The library does not use it. It is 0 at first.
+    /// Sets a number that the events of this lock contain. The library does not use it. It is 0 at
+    /// first.
     pub fn set_tag(&self, tag: usize) {
         self.handle().set_tag(tag);
     }
 
-    /// For a program that runs its own leader election: says that the leader has lost this lock, and that the next acquire tries
-    /// to get it back. If the server refuses the login, that acquire waits up to `connect_timeout` for new credentials, as a
-    /// waiter does.
+    /// For a program that runs its own leader election: says that the leader has lost this lock,
+    /// and that the next acquire tries to get it back. If the server refuses the login, that
+    /// acquire waits up to `connect_timeout` for new credentials, as a waiter does.
     pub fn note_lost_term(&self) {
         self.handle().note_lost_term();
     }
 
-    /// Returns the fencing token of the exclusive grant that is held. It is higher than the token of every
-    /// grant before. Returns `None` if the option `fencing` is not set.
+    /// Returns the fencing token of the exclusive grant that is held. It is higher than the token
+    /// of every grant before. Returns `None` if the option `fencing` is not set.
     pub fn fencing_token(&self) -> Option<u64> {
         self.handle().generation.check().ok()?;
         self.core.fencing_token()
     }
 
-    /// Returns the fencing token for one name of a [lock set](crate::Client::lock_set), which has none as a whole.
-    /// `None` if that name is not held exclusively, or if the option `fencing` is not set.
+    /// Returns the fencing token for one name of a [lock set](crate::Client::lock_set), which has
+    /// none as a whole. `None` if that name is not held exclusively, or if the option `fencing` is
+    /// not set.
     pub fn fencing_token_of(&self, name: &str) -> Option<u64> {
         self.handle().generation.check().ok()?;
         self.core.certainty()?;
         self.core.parts().iter().find(|part| *part.handle.name == *name)?.fencing_token()
     }
 
-    /// Returns the slot of a [semaphore](crate::Client::semaphore) that is held: 0 to one less than its permits. No
-    /// other holder has the same. `None` if no permit is held. Of several, it is the lowest.
+    /// Returns the slot of a [semaphore](crate::Client::semaphore) that is held: 0 to one less than
+    /// its permits. No other holder has the same. `None` if no permit is held. Of several, it is
+    /// the lowest.
     pub fn slot(&self) -> Option<u32> {
         self.slots().first().copied()
     }
 
-    /// Returns all slots that are held, in their order. An acquire can [`take`](crate::LockOptions::take) several.
+    /// Returns all slots that are held, in their order. An acquire can
+    /// [`take`](crate::LockOptions::take) several.
     pub fn slots(&self) -> Vec<u32> {
         self.core.slots()
     }
@@ -419,11 +438,11 @@ impl Lock {
         self.core.parts().iter().rev().find_map(|part| part.client_name())
     }
 
-    /// Sets the callback for the loss of this lock, and replaces the one before. The callback is called once
-    /// for each loss, on the callback thread, while the library holds no mutex.
+    /// Sets the callback for the loss of this lock, and replaces the one before. The callback is
+    /// called once for each loss, on the callback thread, while the library holds no mutex.
     ///
-    /// After this call returns, the old callback does not run any more. The exception is a call from within
-    /// the old callback.
+    /// After this call returns, the old callback does not run any more. The exception is a call
+    /// from within the old callback.
     pub fn on_lost(&self, callback: Option<LostCallback>) {
         if self.handle().generation.is_ours() {
             self.handle().on_lost(callback);
@@ -433,8 +452,9 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // `close` itself must not skip a closed lock: another thread may still be closing it, and both calls have to wait for
-        // running callbacks. In `drop`, an earlier close is certainly over.
+        // `close` itself must not skip a closed lock: another thread may still be closing it, and
+        // both calls have to wait for running callbacks. In `drop`, an earlier close is certainly
+        // over.
         if !self.handle().is_closed() {
             self.close();
         }

@@ -8,8 +8,8 @@ use log::kv::{Key, Value, VisitSource};
 
 use crate::base::log_entry::{LogEntry, LogField};
 
-/// Formats a log record as one line: its text, and then its fields as ` key=value`. A value with spaces,
-/// quotes, `=` or non-ASCII characters is in double quotes, and escaped as in Rust.
+/// Formats a log record as one line: its text, and then its fields as ` key=value`. A value with
+/// spaces, quotes, `=` or non-ASCII characters is in double quotes, and escaped as in Rust.
 pub fn log_line(record: &Record) -> String {
     let mut line = LogLine(record.args().to_string());
     let _ = record.key_values().visit(&mut line);
@@ -36,8 +36,8 @@ impl<'kvs> VisitSource<'kvs> for LogLine {
     }
 }
 
-/// Copies a log record for the event queue. `kind` is a hash of the source line and the status, so repeats of one message share
-/// it.
+/// Copies a log record for the event queue. `kind` is a hash of the source line and the status, so
+/// repeats of one message share it.
 pub(crate) fn log_entry(record: &Record) -> LogEntry {
     let mut fields = Fields(Vec::new());
     let _ = record.key_values().visit(&mut fields);

@@ -1,8 +1,8 @@
 //! The public Rust API. The C interface uses it too.
 //!
-//! A [`Client`] has the settings for one server, and makes [`Lock`]s. Both pass the work to the layers below,
-//! and hold no state of their own. This layer starts no thread. It reads no socket, except for single
-//! queries such as `Client::ping`. Start with `lock`.
+//! A [`Client`] has the settings for one server, and makes [`Lock`]s. Both pass the work to the
+//! layers below, and hold no state of their own. This layer starts no thread. It reads no socket,
+//! except for single queries such as `Client::ping`. Start with `lock`.
 
 pub(crate) mod client;
 mod entries;

@@ -1,7 +1,7 @@
 //! Lets one thread end the queries of another.
 //!
-//! A query waits for sockets, condition variables and timers. Checking a flag at intervals suits all of them, and needs no
-//! descriptor.
+//! A query waits for sockets, condition variables and timers. Checking a flag at intervals suits
+//! all of them, and needs no descriptor.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,8 @@ use super::error::{Error, Result, Status};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A flag that tells queries to stop. Clones share the flag, so one thread can set it while another checks it.
+/// A flag that tells queries to stop. Clones share the flag, so one thread can set it while another
+/// checks it.
 #[derive(Clone, Debug)]
 pub(crate) struct Cancellation(Option<Arc<AtomicBool>>);
 
@@ -41,7 +42,8 @@ impl Cancellation {
         Ok(())
     }
 
-    /// How long the caller may block: up to `until`, but only briefly if it has to check for a cancellation meanwhile.
+    /// How long the caller may block: up to `until`, but only briefly if it has to check for a
+    /// cancellation meanwhile.
     pub(crate) fn next_wait(&self, until: Instant) -> Duration {
         let left = until.saturating_duration_since(Instant::now());
         if self.is_possible() { left.min(CHECK_INTERVAL) } else { left }

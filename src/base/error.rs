@@ -48,15 +48,16 @@ pub enum Status {
     Unclear = 19,
     /// The server cannot increase the key of the fencing counter.
     Fence = 20,
-    /// The TLS handshake with the server failed: because of a certificate or the version, or because the
-    /// server has no TLS.
+    /// The TLS handshake with the server failed: because of a certificate or the version, or
+    /// because the server has no TLS.
     Tls = 21,
     /// This process, or the system, can open no more files.
     TooManyFiles = 22,
 }
 
 impl Status {
-    /// Whether the connection has failed, or has led to the wrong node of a cluster. Another address or a new connection may work.
+    /// Whether the connection has failed, or has led to the wrong node of a cluster. Another
+    /// address or a new connection may work.
     pub(crate) fn is_of_connection(self) -> bool {
         matches!(self, Self::Refused | Self::Unreachable | Self::Unresponsive | Self::Disconnected)
     }
@@ -127,8 +128,8 @@ impl Error {
         &self.message
     }
 
-    /// Returns whether the error is a temporary problem of one server, so that another sentinel or node may still answer. A
-    /// lack of file descriptors is temporary too, but affects all of them.
+    /// Returns whether the error is a temporary problem of one server, so that another sentinel or
+    /// node may still answer. A lack of file descriptors is temporary too, but affects all of them.
     pub(crate) fn is_outage_of_one_server(&self) -> bool {
         self.is_retryable() && self.status != Status::TooManyFiles
     }

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Runs an action only on the first call. Unlike `Once`, it never parks a second caller, which could crash a forked child on
-/// macOS; see [`oneshot`](super::oneshot).
+/// Runs an action only on the first call. Unlike `Once`, it never parks a second caller, which
+/// could crash a forked child on macOS; see [`oneshot`](super::oneshot).
 #[derive(Debug, Default)]
 pub(crate) struct FirstTime(AtomicBool);
 

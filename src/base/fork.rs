@@ -1,5 +1,5 @@
-//! Detects forks, delays them during look-ups of host names, closes the sockets that a child inherits, and gives each process its
-//! own copy of global values.
+//! Detects forks, delays them during look-ups of host names, closes the sockets that a child
+//! inherits, and gives each process its own copy of global values.
 
 use std::cell::UnsafeCell;
 use std::os::fd::RawFd;
@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use super::error::{Error, Result, Status};
 use super::mutex::lock;
 
-/// A fork waits for a look-up until the look-up has run for this time. A slower one waits for a name server, and holds no mutex
-/// meanwhile. The manual states this number.
+/// A fork waits for a look-up until the look-up has run for this time. A slower one waits for a
+/// name server, and holds no mutex meanwhile. The manual states this number.
 const LOOKUP_TIME: Duration = Duration::from_millis(100);
 /// How often a fork checks whether the look-ups have ended.
 const CHECK_INTERVAL: Duration = Duration::from_micros(200);
@@ -20,8 +20,8 @@ const CHECK_INTERVAL: Duration = Duration::from_micros(200);
 static GENERATION: AtomicU32 = AtomicU32::new(0);
 static WATCH: Once = Once::new();
 
-/// The open sockets of this process. A thread that opens or closes a socket holds the mutex meanwhile, and so
-/// does a fork. So the copy of the list in the child is complete.
+/// The open sockets of this process. A thread that opens or closes a socket holds the mutex
+/// meanwhile, and so does a fork. So the copy of the list in the child is complete.
 static SOCKETS: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 /// When the latest look-up began. A fork holds the mutex, so that no look-up begins meanwhile.
 static LATEST_LOOKUP: Mutex<Option<Instant>> = Mutex::new(None);
@@ -46,7 +46,8 @@ struct Guards {
     one_fork: MutexGuard<'static, ()>,
 }
 
-// SAFETY: only the fork handlers below use the cell, and only while they hold the mutex of `SOCKETS`.
+// SAFETY: only the fork handlers below use the cell, and only while they hold the mutex of
+// `SOCKETS`.
 unsafe impl Sync for Forking {}
 
 pub(crate) fn sockets() -> MutexGuard<'static, Vec<RawFd>> {
@@ -72,8 +73,9 @@ pub(crate) fn sockets_with_room() -> MutexGuard<'static, Vec<RawFd>> {
     }
 }
 
-/// Delays forks while it exists, for at most `LOOKUP_TIME` from its beginning. The system's resolver has mutexes that a fork does
-/// not reset. If one of them is locked during the fork, the child hangs in its first look-up.
+/// Delays forks while it exists, for at most `LOOKUP_TIME` from its beginning. The system's
+/// resolver has mutexes that a fork does not reset. If one of them is locked during the fork, the
+/// child hangs in its first look-up.
 pub(crate) struct RunningLookup(());
 
 impl RunningLookup {
@@ -94,7 +96,8 @@ impl Drop for RunningLookup {
 }
 
 fn await_lookups(latest: Instant) {
-    // `sleep` would let `pthread_cancel` end the thread inside `fork`. A condition variable does not, at least on Linux.
+    // `sleep` would let `pthread_cancel` end the thread inside `fork`. A condition variable does
+    // not, at least on Linux.
     let (mutex, never_notified) = (Mutex::new(()), Condvar::new());
     while RUNNING_LOOKUPS.load(Ordering::Acquire) > 0 && latest.elapsed() < LOOKUP_TIME {
         drop(never_notified.wait_timeout(lock(&mutex), CHECK_INTERVAL));
@@ -142,9 +145,9 @@ fn undo_preparation() -> Option<MutexGuard<'static, ()>> {
     guards.map(|guards| guards.one_fork)
 }
 
-/// Closes the child's copies of the sockets. Otherwise the parent's locks would stay held after the parent's
-/// death, as long as the child lives. The close sends nothing to the server, because the parent still has the
-/// sockets open.
+/// Closes the child's copies of the sockets. Otherwise the parent's locks would stay held after the
+/// parent's death, as long as the child lives. The close sends nothing to the server, because the
+/// parent still has the sockets open.
 extern "C" fn in_child() {
     // `generation` may have run this function already, for an older handler of the program.
     if FORKING_PROCESS.swap(0, Ordering::Relaxed) == 0 {
@@ -152,8 +155,8 @@ extern "C" fn in_child() {
     }
     GENERATION.fetch_add(1, Ordering::Relaxed);
     RUNNING_LOOKUPS.store(0, Ordering::Relaxed);
-    // SAFETY: only the thread that holds the mutex of `SOCKETS` uses this cell. The thread that forked has locked it in
-    // `before_fork`, and is the one that continues in the child.
+    // SAFETY: only the thread that holds the mutex of `SOCKETS` uses this cell. The thread that
+    // forked has locked it in `before_fork`, and is the one that continues in the child.
     let guards = unsafe { (*FORKING.0.get()).take() };
     let Some(mut guards) = guards else {
         return;
@@ -198,13 +201,14 @@ impl Drop for SuspendedFork {
     }
 }
 
-/// The number of forks that lead to a process. An object with another number was made by a parent of this
-/// process.
+/// The number of forks that lead to a process. An object with another number was made by a parent
+/// of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Generation(u32);
 
 impl Generation {
-    /// Returns the generation of this process. The first call installs the handlers that count forks.
+    /// Returns the generation of this process. The first call installs the handlers that count
+    /// forks.
     pub(crate) fn now() -> Self {
         install_handlers();
         Self(generation())
@@ -231,8 +235,9 @@ impl Generation {
 
 /// A value that each process makes when it first needs it, and keeps until it ends.
 ///
-/// `PerProcess` uses no mutex, because one that another thread holds during a fork stays locked in the child. The child never
-/// drops the value of its parent, because the destructor could change something that both processes share.
+/// `PerProcess` uses no mutex, because one that another thread holds during a fork stays locked in
+/// the child. The child never drops the value of its parent, because the destructor could change
+/// something that both processes share.
 pub(crate) struct PerProcess<T: 'static>(AtomicPtr<(Generation, T)>);
 
 impl<T: Send + Sync> PerProcess<T> {
@@ -240,8 +245,8 @@ impl<T: Send + Sync> PerProcess<T> {
         Self(AtomicPtr::new(ptr::null_mut()))
     }
 
-    /// Returns the value of this process if there is one and `fit` accepts it, and else makes a new one. The second result is
-    /// `true` if this call made the value.
+    /// Returns the value of this process if there is one and `fit` accepts it, and else makes a new
+    /// one. The second result is `true` if this call made the value.
     pub(crate) fn get_or_make(
         &self,
         fit: impl Fn(&T) -> bool,

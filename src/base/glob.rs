@@ -1,9 +1,10 @@
-//! The patterns of `PUBSUB CHANNELS`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a byte that means itself.
+//! The patterns of `PUBSUB CHANNELS`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a byte that means
+//! itself.
 
 /// Whether the whole text fits the pattern.
 pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
-    // The pattern after the latest star, and the text that the star has not taken. After a mismatch the star takes one more
-    // byte, and the match goes on from there.
+    // The pattern after the latest star, and the text that the star has not taken. After a mismatch
+    // the star takes one more byte, and the match goes on from there.
     let mut star = None;
     loop {
         if let [b'*', rest @ ..] = pattern {
@@ -37,7 +38,8 @@ pub(crate) fn only_match(pattern: &str) -> Option<String> {
     Some(text)
 }
 
-/// Matches the first element of the pattern against one byte. Returns the rest of the pattern if they match.
+/// Matches the first element of the pattern against one byte. Returns the rest of the pattern if
+/// they match.
 fn take(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [b'?', rest @ ..] => Some(rest),

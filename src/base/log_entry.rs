@@ -1,10 +1,12 @@
-//! A copy of a log line, which can wait in an event queue after the call that logged it has returned.
+//! A copy of a log line, which can wait in an event queue after the call that logged it has
+//! returned.
 
 /// A copy of a record of the `log` crate.
 #[derive(Clone, Debug)]
 pub struct LogEntry {
     pub(crate) level: log::Level,
-    /// Identifies what the line reports. Lines that report the same thing have the same number, even for different locks.
+    /// Identifies what the line reports. Lines that report the same thing have the same number,
+    /// even for different locks.
     pub(crate) kind: u64,
     /// The text without the fields.
     pub(crate) text: String,

@@ -6,20 +6,20 @@ use super::error::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(i32)]
 pub enum LossReason {
-    /// The connection ended: another client or an operator ended it, the server stopped, or the network
-    /// failed.
+    /// The connection ended: another client or an operator ended it, the server stopped, or the
+    /// network failed.
     Disconnected = 1,
     /// The server ended the subscription but kept the connection.
     Unsubscribed = 2,
-    /// The server sent an invalid answer, or refused the messages with which the holder answers other
-    /// members.
+    /// The server sent an invalid answer, or refused the messages with which the holder answers
+    /// other members.
     Protocol = 3,
     /// The server does not answer.
     Unresponsive = 4,
     /// The keep-alive thread has died, so the holder cannot answer other members.
     Internal = 5,
-    /// The server is no longer the master: it has become a replica, the sentinels name another server or none,
-    /// or the cluster has moved the lock's slot.
+    /// The server is no longer the master: it has become a replica, the sentinels name another
+    /// server or none, or the cluster has moved the lock's slot.
     Demoted = 6,
     /// An operator has evicted the holder, or it has reached `hold_at_most`.
     /// No other client gets the lock before the grace is over.

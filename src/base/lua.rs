@@ -2,8 +2,8 @@
 
 use once_cell::race::OnceBox;
 
-/// A Lua script of the library. Its hash and its variant for clusters are computed on first use. `OnceBox` does that without a
-/// lock, which a fork could leave locked for ever in the child.
+/// A Lua script of the library. Its hash and its variant for clusters are computed on first use.
+/// `OnceBox` does that without a lock, which a fork could leave locked for ever in the child.
 #[derive(Debug)]
 pub(crate) struct Script {
     pub(crate) text: &'static str,
@@ -38,9 +38,10 @@ impl Script {
     }
 }
 
-/// The text of a file in `src/redis/scripts` as a constant of one line, without comments, ready to send. A script must not have
-/// `--` inside a string, because that is removed as a comment too. Several files are joined into one script, so each can use
-/// the variables of those before it. With `named_errors`, the files run inside the function `run` of `named_errors.lua`.
+/// The text of a file in `src/redis/scripts` as a constant of one line, without comments, ready to
+/// send. A script must not have `--` inside a string, because that is removed as a comment too.
+/// Several files are joined into one script, so each can use the variables of those before it. With
+/// `named_errors`, the files run inside the function `run` of `named_errors.lua`.
 macro_rules! lua {
     ($($file:literal),+) => {
         lua!(@compact concat!($(lua!(@file $file)),+))
@@ -67,8 +68,8 @@ macro_rules! lua {
 }
 pub(crate) use lua;
 
-/// Replaces each run of comments and white space by one space. Returns a buffer with the result, and how many of its bytes are
-/// used.
+/// Replaces each run of comments and white space by one space. Returns a buffer with the result,
+/// and how many of its bytes are used.
 pub(crate) const fn compact<const ROOM: usize>(source: &str) -> ([u8; ROOM], usize) {
     let (mut text, mut length) = ([0; ROOM], 0);
     let (mut rest, mut in_comment, mut after_gap) = (source.as_bytes(), false, false);

@@ -1,4 +1,5 @@
-//! Basic types for the layers above the protocol: errors, options, losses, statistics, and process-wide state.
+//! Basic types for the layers above the protocol: errors, options, losses, statistics, and
+//! process-wide state.
 //!
 //! From the other layers this one imports only plain values of the protocol. Start with [`error`].
 //! [`options`] has the settings and their ranges, and [`fork`] says what happens in a forked child.

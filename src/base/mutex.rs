@@ -3,17 +3,18 @@
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
-/// About how long a running thread keeps a mutex. `lock_within` spins for this time, and then sleeps in steps of this time.
+/// About how long a running thread keeps a mutex. `lock_within` spins for this time, and then
+/// sleeps in steps of this time.
 const SPIN_TIME: Duration = Duration::from_micros(20);
 
-/// Locks a mutex, also if a thread has panicked while it held it. Only for data that is valid at every
-/// moment.
+/// Locks a mutex, also if a thread has panicked while it held it. Only for data that is valid at
+/// every moment.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Like [`lock`], but returns `None` if the mutex is still locked after `limit`. The standard mutex has no timed wait, so this
-/// one polls.
+/// Like [`lock`], but returns `None` if the mutex is still locked after `limit`. The standard mutex
+/// has no timed wait, so this one polls.
 pub(crate) fn lock_within<T>(mutex: &Mutex<T>, limit: Duration) -> Option<MutexGuard<'_, T>> {
     let mut begun = None;
     loop {

@@ -1,7 +1,8 @@
 //! Lets a thread wait for one value from another thread.
 //!
-//! A channel would park the thread. On macOS, a thread that has parked before a fork crashes when it parks in the child,
-//! which does not inherit the Mach semaphore. A mutex with a condition variable is safe.
+//! A channel would park the thread. On macOS, a thread that has parked before a fork crashes when
+//! it parks in the child, which does not inherit the Mach semaphore. A mutex with a condition
+//! variable is safe.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
@@ -20,7 +21,8 @@ struct State<T> {
     has_sender: bool,
 }
 
-/// The sending end. Dropping it wakes all threads that wait, so they do not hang if the sending thread panics.
+/// The sending end. Dropping it wakes all threads that wait, so they do not hang if the sending
+/// thread panics.
 pub(crate) struct Sender<T>(Arc<Oneshot<T>>);
 
 impl<T> Oneshot<T> {

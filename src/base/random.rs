@@ -9,16 +9,18 @@ pub(crate) fn fill(bytes: &mut [u8]) {
     if getrandom::fill(bytes).is_ok() {
         return;
     }
-    // The getrandom crate fails in a static glibc program without /dev/urandom, because it does not find the system call there.
-    // The standard library still gets random keys for its hashers, so derive the bytes from those. A forked child has the keys
-    // of its parent, so the process id and the time are hashed too.
+    // The getrandom crate fails in a static glibc program without /dev/urandom, because it does not
+    // find the system call there. The standard library still gets random keys for its hashers, so
+    // derive the bytes from those. A forked child has the keys of its parent, so the process id and
+    // the time are hashed too.
     let (keys, moment) = (RandomState::new(), (std::process::id(), SystemTime::now()));
     for (number, part) in bytes.chunks_mut(8).enumerate() {
         part.copy_from_slice(&keys.hash_one((moment, number)).to_ne_bytes()[..part.len()]);
     }
 }
 
-/// A new UUIDv7: the time in milliseconds, and 74 random bits. Unlike `Uuid::now_v7`, this works without /dev.
+/// A new UUIDv7: the time in milliseconds, and 74 random bits. Unlike `Uuid::now_v7`, this works
+/// without /dev.
 pub(crate) fn unique_id() -> u128 {
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let mut rest = [0; 10];

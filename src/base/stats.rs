@@ -11,8 +11,8 @@ use hdrhistogram::Histogram;
 use super::error::Status;
 use super::mutex::lock;
 
-/// The upper bounds of the buckets of the histogram of waits, in microseconds. They must not change, so that
-/// people can compare the statistics of different versions.
+/// The upper bounds of the buckets of the histogram of waits, in microseconds. They must not
+/// change, so that people can compare the statistics of different versions.
 const BOUNDS_US: [u64; 16] = [
     1_000,
     2_500,
@@ -33,11 +33,12 @@ const BOUNDS_US: [u64; 16] = [
 ];
 /// The significant digits of the histogram. With two digits, percentiles are accurate to 1 %.
 const DIGITS: u8 = 2;
-/// The lowest percentile that the histogram is asked for. For exactly 0 it would return the lower end of its first bucket,
-/// instead of a measured wait.
+/// The lowest percentile that the histogram is asked for. For exactly 0 it would return the lower
+/// end of its first bucket, instead of a measured wait.
 const LEAST_PERCENT: f64 = 1e-9;
 
-/// The names of the statistics, in the order of [`Stats::numbers`] and of the `PL_STAT_…` constants.
+/// The names of the statistics, in the order of [`Stats::numbers`] and of the `PL_STAT_…`
+/// constants.
 pub(crate) const NAMES: [&CStr; 17] = [
     c"acquires",
     c"locked",
@@ -58,18 +59,19 @@ pub(crate) const NAMES: [&CStr; 17] = [
     c"stalled",
 ];
 
-/// The statistics of a client at one moment, counted since the client was made. All values except `held`, `waiting` and
-/// `stalled` only rise. A permit or a lock set counts as one lock.
+/// The statistics of a client at one moment, counted since the client was made. All values except
+/// `held`, `waiting` and `stalled` only rise. A permit or a lock set counts as one lock.
 ///
-/// Each value is exact. If other threads work meanwhile, two values may be from slightly different moments. But a count never
-/// exceeds one that includes it: for example, `held` never exceeds `acquires`.
+/// Each value is exact. If other threads work meanwhile, two values may be from slightly different
+/// moments. But a count never exceeds one that includes it: for example, `held` never exceeds
+/// `acquires`.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Stats {
     /// Acquires that got the lock.
     pub acquires: u64,
-    /// Acquires that ended with `Locked`: another holder or waiter came first, and the caller did not want to
-    /// wait.
+    /// Acquires that ended with `Locked`: another holder or waiter came first, and the caller did
+    /// not want to wait.
     pub locked: u64,
     /// Acquires that ended with `Timeout`.
     pub timeouts: u64,
@@ -77,9 +79,9 @@ pub struct Stats {
     pub cancelled: u64,
     /// Acquires that ended with any other status, because the server could not be used.
     pub failed: u64,
-    /// Acquires that had to wait, and that got the lock when the holder or waiter before them released it or
-    /// gave up. The other acquires that waited and got the lock came after a member that was reaped or
-    /// vanished, or after portalocker, which leaves without a message.
+    /// Acquires that had to wait, and that got the lock when the holder or waiter before them
+    /// released it or gave up. The other acquires that waited and got the lock came after a member
+    /// that was reaped or vanished, or after portalocker, which leaves without a message.
     pub hand_overs: u64,
     /// Held locks that were lost.
     pub losses: u64,
@@ -88,7 +90,8 @@ pub struct Stats {
     /// Connections of silent members that this client has ended, in acquires and in
     /// [`reap_silent`](crate::Client::reap_silent).
     pub reaps: u64,
-    /// Health checks that were sent: at the health check interval, and by [`verify`](crate::Lock::verify).
+    /// Health checks that were sent: at the health check interval, and by
+    /// [`verify`](crate::Lock::verify).
     pub health_checks: u64,
     /// Connections that were made and logged in, including those for a single question.
     pub connections: u64,
@@ -133,9 +136,10 @@ impl Stats {
     }
 }
 
-/// The waits of those acquires that had to wait, because another holder or waiter came first or did not
-/// answer. A wait lasts from the call of the acquire to its end, whether the acquire got the lock or not. An
-/// acquire that gave up at once (`locked`), or that waited only for the server, is not counted.
+/// The waits of those acquires that had to wait, because another holder or waiter came first or did
+/// not answer. A wait lasts from the call of the acquire to its end, whether the acquire got the
+/// lock or not. An acquire that gave up at once (`locked`), or that waited only for the server, is
+/// not counted.
 #[derive(Clone, Default)]
 pub struct Waits {
     /// `None` before the first wait, because a histogram takes some kilobytes.
@@ -170,9 +174,9 @@ impl Waits {
         Duration::from_micros(self.max_us)
     }
 
-    /// Returns a percentile: the time that this percentage of the waits did not exceed. `percentile(50.0)` is
-    /// the median. The result is at most 1 % above the true value, and zero if there were no waits. A
-    /// `percent` outside 0 to 100 counts as the nearest bound.
+    /// Returns a percentile: the time that this percentage of the waits did not exceed.
+    /// `percentile(50.0)` is the median. The result is at most 1 % above the true value, and zero
+    /// if there were no waits. A `percent` outside 0 to 100 counts as the nearest bound.
     pub fn percentile(&self, percent: f64) -> Duration {
         let Some(histogram) = &self.histogram else {
             return Duration::ZERO;
@@ -184,11 +188,12 @@ impl Waits {
         Duration::from_micros(value.min(self.max_us))
     }
 
-    /// Returns for each bound, in rising order, how many waits did not exceed it. These are the cumulative
-    /// buckets of a Prometheus histogram. The last bucket, `+Inf`, is not included; it is
-    /// [`count`](Self::count).
+    /// Returns for each bound, in rising order, how many waits did not exceed it. These are the
+    /// cumulative buckets of a Prometheus histogram. The last bucket, `+Inf`, is not included; it
+    /// is [`count`](Self::count).
     ///
-    /// The bounds are 1, 2.5, 5, 10, 25, 50, 100, 250 and 500 ms, 1, 2.5, 5, 10, 30 and 60 s, and 5 min.
+    /// The bounds are 1, 2.5, 5, 10, 25, 50, 100, 250 and 500 ms, 1, 2.5, 5, 10, 30 and 60 s, and 5
+    /// min.
     pub fn buckets(&self) -> Vec<(Duration, u64)> {
         let mut below = 0;
         let pairs = BOUNDS_US.into_iter().zip(self.buckets);
@@ -243,14 +248,15 @@ impl Counters {
         self.begun.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Takes back one count of `begins`. A thread that waits for another thread to finish with a lock object is already counted
-    /// as an acquire. When its own acquire starts, that calls `begins` again, so without this the thread would count twice.
+    /// Takes back one count of `begins`. A thread that waits for another thread to finish with a
+    /// lock object is already counted as an acquire. When its own acquire starts, that calls
+    /// `begins` again, so without this the thread would count twice.
     pub(crate) fn begins_later(&self) {
         self.begun.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Counts the end of an acquire, and its wait if it had to wait. A thread that reads the statistics and sees this end also
-    /// sees the start that `begins` has counted.
+    /// Counts the end of an acquire, and its wait if it had to wait. A thread that reads the
+    /// statistics and sees this end also sees the start that `begins` has counted.
     pub(crate) fn ends(&self, status: Status, waited: Option<Duration>) {
         let outcome = match status {
             Status::Ok => &self.granted,
@@ -265,13 +271,14 @@ impl Counters {
         }
     }
 
-    /// Counts a lock that is held from now on. Call this after `ends`, or the statistics could show more held locks than
-    /// acquires.
+    /// Counts a lock that is held from now on. Call this after `ends`, or the statistics could show
+    /// more held locks than acquires.
     pub(crate) fn holds(&self) {
         self.held.fetch_add(1, Ordering::Release);
     }
 
-    /// Counts a hand-over. Call this after `ends`, or the statistics could show more hand-overs than acquires.
+    /// Counts a hand-over. Call this after `ends`, or the statistics could show more hand-overs
+    /// than acquires.
     pub(crate) fn handed_over(&self) {
         self.hand_overs.fetch_add(1, Ordering::Release);
     }
@@ -311,8 +318,9 @@ impl Counters {
         self.connections.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Reads the counters in the reverse of the order in which an acquire writes them. So a count never exceeds one that
-    /// includes it, whatever other threads count meanwhile: for example, `held` never exceeds `acquires`.
+    /// Reads the counters in the reverse of the order in which an acquire writes them. So a count
+    /// never exceeds one that includes it, whatever other threads count meanwhile: for example,
+    /// `held` never exceeds `acquires`.
     pub(crate) fn read(&self) -> Stats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Acquire);
         let (hand_overs, held, losses) =

@@ -6,12 +6,14 @@ use std::thread::{self, JoinHandle};
 
 use super::error::{Error, Status};
 
-/// The signals that a thread causes itself. They must stay unblocked, or a crash in a callback would end the process without
-/// running the application's handler. `SIGABRT` is not listed, because `abort` unblocks it.
+/// The signals that a thread causes itself. They must stay unblocked, or a crash in a callback
+/// would end the process without running the application's handler. `SIGABRT` is not listed,
+/// because `abort` unblocks it.
 const SYNCHRONOUS: [c_int; 6] =
     [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP, libc::SIGSYS];
 
-/// Starts a thread of the library. It takes only the synchronous signals, because all others belong to the application.
+/// Starts a thread of the library. It takes only the synchronous signals, because all others belong
+/// to the application.
 pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     spawn_joinable(name, work).map(drop)
 }
@@ -37,8 +39,9 @@ pub(crate) fn spawn_joinable(
     }
 }
 
-/// Starts a thread that the client needs to find its server. If the system has no thread to spare, that may be temporary. So
-/// the error has the status `Unreachable`, after which acquires and leader elections try again.
+/// Starts a thread that the client needs to find its server. If the system has no thread to spare,
+/// that may be temporary. So the error has the status `Unreachable`, after which acquires and
+/// leader elections try again.
 pub(crate) fn spawn_finder(
     name: &str,
     purpose: &str,

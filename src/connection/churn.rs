@@ -9,8 +9,8 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// Counts the new connections that a larger pool would have saved.
 #[derive(Default)]
 pub(super) struct Churn {
-    /// The end of the time span in which `closed` and `replaced` are counted. The first connection that a full pool closes after
-    /// it starts both from zero.
+    /// The end of the time span in which `closed` and `replaced` are counted. The first connection
+    /// that a full pool closes after it starts both from zero.
     window_ends: Option<Instant>,
     closed: u32,
     replaced: u32,
@@ -28,8 +28,9 @@ impl Churn {
         self.closed += 1;
     }
 
-    /// Notes a new connection. The pool is too small if `TOO_MANY` new connections within `WINDOW` only replace ones that it
-    /// closed because it was full. Returns `true` the first time that this happens, so that the user is told once.
+    /// Notes a new connection. The pool is too small if `TOO_MANY` new connections within `WINDOW`
+    /// only replace ones that it closed because it was full. Returns `true` the first time that
+    /// this happens, so that the user is told once.
     pub(super) fn note_opened(&mut self, now: Instant) -> bool {
         if self.is_reported || !self.is_counting(now) || self.replaced == self.closed {
             return false;
@@ -48,7 +49,8 @@ impl Churn {
 mod tests {
     use super::*;
 
-    /// Counts the reports during ten bursts. Each burst opens 100 connections, and then closes `closed` of them.
+    /// Counts the reports during ten bursts. Each burst opens 100 connections, and then closes
+    /// `closed` of them.
     fn reports(closed: u32, pause: Duration) -> usize {
         let (mut churn, mut now, mut reports) = (Churn::default(), Instant::now(), 0);
         for _ in 0..10 {

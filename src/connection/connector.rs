@@ -1,5 +1,5 @@
-//! Runs blocking commands on the master of a slot. This serves everything but locks: observers, witnesses, the removal of
-//! leftover entries, and checks of a new password or a new master.
+//! Runs blocking commands on the master of a slot. This serves everything but locks: observers,
+//! witnesses, the removal of leftover entries, and checks of a new password or a new master.
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex};
@@ -18,26 +18,28 @@ use crate::redis::transport::Address;
 use crate::routing::Target;
 use crate::runtime::{spawn, uptime};
 
-/// How long work in the background waits for addresses. The system's resolver usually gives up earlier.
+/// How long work in the background waits for addresses. The system's resolver usually gives up
+/// earlier.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(60);
-/// If a call is cancelled after the server was silent for this long, that counts as a failure of the address. Some programs
-/// cancel every slow query before its timeout, and would otherwise keep asking a dead address.
+/// If a call is cancelled after the server was silent for this long, that counts as a failure of
+/// the address. Some programs cancel every slow query before its timeout, and would otherwise keep
+/// asking a dead address.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(500);
-/// When a server refuses to renew a reservation, the client may check whether the URL leads to a new master. The time limit of
-/// that check is the session timeout divided by this. If a packet is lost, that leaves time for another check, and for the
-/// holder's return.
+/// When a server refuses to renew a reservation, the client may check whether the URL leads to a
+/// new master. The time limit of that check is the session timeout divided by this. If a packet is
+/// lost, that leaves time for another check, and for the holder's return.
 const PATIENCE_PART: u32 = 4;
 
 /// Which connection carries the commands, and how much time they have.
 #[derive(Clone, Copy)]
 pub(crate) enum Via<'a> {
-    /// A connection that stays open for the next call. So a call that succeeds must end all its subscriptions, and read all its
-    /// replies.
+    /// A connection that stays open for the next call. So a call that succeeds must end all its
+    /// subscriptions, and read all its replies.
     Pooled { until: Instant, cancellation: &'a Cancellation },
     /// A new connection that closes when the call ends.
     New { until: Instant, cancellation: &'a Cancellation },
-    /// A new connection for a background thread of the library. Each address gets `patience`, and the next one is tried after any
-    /// error. `login`, if given, is used in place of the client's.
+    /// A new connection for a background thread of the library. Each address gets `patience`, and
+    /// the next one is tried after any error. `login`, if given, is used in place of the client's.
     Background { patience: Duration, login: Option<&'a Login> },
 }
 
@@ -61,8 +63,8 @@ impl<'a> Via<'a> {
     }
 }
 
-/// What a client needs to connect to its servers. A background thread keeps this and not the `Pool`, which would keep the client
-/// open.
+/// What a client needs to connect to its servers. A background thread keeps this and not the
+/// `Pool`, which would keep the client open.
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(super) target: Arc<Target>,
@@ -79,15 +81,17 @@ impl Connector {
     pub(crate) fn run<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Result<T> {
         via.cancellation().check()?;
         let mut has_tried = false;
-        // With sentinels, look up the master before using a pooled connection. A client without locks does not hear of failovers,
-        // and a former master would answer that nobody holds the lock.
+        // With sentinels, look up the master before using a pooled connection. A client without
+        // locks does not hear of failovers, and a former master would answer that nobody holds the
+        // lock.
         if self.target.sentinels().is_none()
             && let Some(outcome) = self.run_pooled(slot, via, talk, &mut has_tried)
         {
             return outcome;
         }
         let addresses = self.addresses(slot, via)?;
-        // Try the pool of idle connections after the look-up, which may have shown that one of them leads to the master.
+        // Try the pool of idle connections after the look-up, which may have shown that one of them
+        // leads to the master.
         if let Some(outcome) = self.run_pooled(slot, via, talk, &mut has_tried) {
             return outcome;
         }
@@ -98,7 +102,8 @@ impl Connector {
             if let Via::Background { login: Some(login), .. } = via {
                 server.access.login = Arc::new(login.clone().into());
             }
-            // Each remaining address gets an equal share of the time to connect, so that a silent one cannot use it all.
+            // Each remaining address gets an equal share of the time to connect, so that a silent
+            // one cannot use it all.
             let shares = if is_background { 1 } else { addresses.len() - at };
             let is_reached = Cell::new(false);
             outcome = server.access.retry_if_learned(|| {
@@ -138,8 +143,9 @@ impl Connector {
         outcome
     }
 
-    /// Whether the URL is known to lead to another master by now than `master`, which refuses to renew reservations for lack of
-    /// replicas. If a check is due, starts it in the background: it opens a new connection and compares the replication ids.
+    /// Whether the URL is known to lead to another master by now than `master`, which refuses to
+    /// renew reservations for lack of replicas. If a check is due, starts it in the background: it
+    /// opens a new connection and compares the replication ids.
     pub(crate) fn is_replaced(
         &self,
         master: &RefusingMaster<'_>,
@@ -152,8 +158,9 @@ impl Connector {
         lock(&self.master_check).has_found_other(master)
     }
 
-    /// Looks up the master and asks it for its replication id. Both can block, so this starts a thread. If the check fails, the
-    /// holder keeps its connection, and the next refused renewal may start another check.
+    /// Looks up the master and asks it for its replication id. Both can block, so this starts a
+    /// thread. If the check fails, the holder keeps its connection, and the next refused renewal
+    /// may start another check.
     fn check_master(&self, session: Duration) {
         let own = self.clone();
         let patience = (session / PATIENCE_PART).min(self.connect_timeout);
@@ -171,8 +178,9 @@ impl Connector {
         self.idle.close_blocking(|_| true);
     }
 
-    /// Runs `talk` on a pooled connection. Returns `None` if a new connection has to do the work. Once `has_tried` is set, a
-    /// pooled connection has failed in this call, and the unused connections of locks are left alone.
+    /// Runs `talk` on a pooled connection. Returns `None` if a new connection has to do the work.
+    /// Once `has_tried` is set, a pooled connection has failed in this call, and the unused
+    /// connections of locks are left alone.
     fn run_pooled<T>(
         &self,
         slot: Option<u16>,
@@ -181,7 +189,8 @@ impl Connector {
         has_tried: &mut bool,
     ) -> Option<Result<T>> {
         let Via::Pooled { until, cancellation } = via else { return None };
-        // The network may have dropped the pooled connection silently. So keep half of the time for a new one.
+        // The network may have dropped the pooled connection silently. So keep half of the time for
+        // a new one.
         let patience = (via.time_left() / 2).min(self.connect_timeout);
         let begun = Instant::now();
         let pooled = self.idle.take_blocking(slot);
@@ -198,10 +207,11 @@ impl Connector {
         let outcome = talk(&mut blocking);
         match &outcome {
             Ok(_) => self.give_back(blocking, pooled.login, pooled.login_time, begun),
-            // These errors say nothing about the server. Only this connection is closed, because late replies may still arrive on
-            // it.
+            // These errors say nothing about the server. Only this connection is closed, because
+            // late replies may still arrive on it.
             Err(error) if matches!(error.status(), Status::Unclear | Status::Cancelled) => {}
-            // The server may have closed its connections, or may no longer be the master. So drop the other pooled ones too.
+            // The server may have closed its connections, or may no longer be the master. So drop
+            // the other pooled ones too.
             Err(error) => {
                 self.idle.close_blocking(|other| *other.blocking.address() == address);
                 if error.status().is_of_connection() {
@@ -239,14 +249,15 @@ impl Connector {
             return self.target.route_within(slot, false, via.time_left(), via.cancellation());
         };
         self.target.route_within(slot, false, LOOKUP_PATIENCE, &UNCANCELLABLE).or_else(|error| {
-            // While a new login is being tested, the cluster may already refuse the old one, which is used to fetch the slot map.
-            // So try the nodes that the URL names.
+            // While a new login is being tested, the cluster may already refuse the old one, which
+            // is used to fetch the slot map. So try the nodes that the URL names.
             let seeds = login.and(self.target.cluster()).ok_or(error)?;
             Ok(seeds.iter().flat_map(|seed| seed.location.addresses()).flatten().collect())
         })
     }
 
-    /// Makes the router doubt that the master is at this address. With `prefers_others`, other addresses are tried first.
+    /// Makes the router doubt that the master is at this address. With `prefers_others`, other
+    /// addresses are tried first.
     fn note_failure(&self, address: &Address, prefers_others: bool) {
         if prefers_others {
             self.target.missed(address);

@@ -1,7 +1,8 @@
-//! Brings new credentials to the connections of a client: from the program, or from files that have changed.
+//! Brings new credentials to the connections of a client: from the program, or from files that have
+//! changed.
 //!
-//! A file system can block. So a client with such files has a thread that reads them. That thread also warns of changed
-//! times in the URL file.
+//! A file system can block. So a client with such files has a thread that reads them. That thread
+//! also warns of changed times in the URL file.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
@@ -30,7 +31,8 @@ pub(crate) struct Credentials {
     has_login_file: bool,
     sentinels_file: Option<SentinelPasswordFile>,
     has_tls_files: bool,
-    /// Whether the client has made a lock with `reconnect`. The times in the URL matter to no other lock.
+    /// Whether the client has made a lock with `reconnect`. The times in the URL matter to no other
+    /// lock.
     has_reconnect: AtomicBool,
     /// How long a refused call waits for new credentials.
     patience: Duration,
@@ -38,7 +40,8 @@ pub(crate) struct Credentials {
     woken: Condvar,
 }
 
-/// Numbered requests to read the files at once. A caller's request is served when `done` has reached its number.
+/// Numbered requests to read the files at once. A caller's request is served when `done` has
+/// reached its number.
 #[derive(Default)]
 struct Readings {
     asked: u64,
@@ -49,8 +52,9 @@ struct Readings {
 /// What one call remembers of its refused logins.
 pub(crate) struct LoginRetry {
     revision: u32,
-    /// When the server first refused the login. After a refusal, the call asks for the password and TLS files to be read again,
-    /// if there are any. The second value is the number of that request (see `Readings`), until it is done.
+    /// When the server first refused the login. After a refusal, the call asks for the password and
+    /// TLS files to be read again, if there are any. The second value is the number of that request
+    /// (see `Readings`), until it is done.
     refused: Option<(Instant, Option<u64>)>,
     /// Whether the call is a former leader's campaign to be elected again.
     pub(crate) follows_term: bool,
@@ -102,8 +106,8 @@ impl Credentials {
         self.woken.notify_one();
     }
 
-    /// Registers a new connection for changes of the login. `revision` is the login's revision from before the connection was
-    /// opened, so that a change during the opening is not missed.
+    /// Registers a new connection for changes of the login. `revision` is the login's revision from
+    /// before the connection was opened, so that a change during the opening is not missed.
     pub(super) fn add(&self, connection: &Arc<Connection>, revision: u32) {
         push_weak(&mut lock(&self.connections), Arc::downgrade(connection));
         if self.target.login().revision() != revision {
@@ -124,10 +128,11 @@ impl Credentials {
         LoginRetry { revision: self.target.login().revision(), refused: None, follows_term: false }
     }
 
-    /// Returns how long to wait before another attempt, or `None` to give up. When credentials are rotated, the server may get
-    /// the new ones before the client does. So every refused call waits until the credential files are read once more. A waiter
-    /// that has lost its connection keeps trying for `patience`. So does a former leader, which may have lost its lock through
-    /// the rotation.
+    /// Returns how long to wait before another attempt, or `None` to give up. When credentials are
+    /// rotated, the server may get the new ones before the client does. So every refused call waits
+    /// until the credential files are read once more. A waiter that has lost its connection keeps
+    /// trying for `patience`. So does a former leader, which may have lost its lock through the
+    /// rotation.
     pub(crate) fn retry_after(
         &self,
         retry: &mut LoginRetry,
@@ -159,7 +164,8 @@ impl Credentials {
         readings.asked
     }
 
-    /// Waits until the files have to be read, and returns the number of the latest request. `None` once the client has ended.
+    /// Waits until the files have to be read, and returns the number of the latest request. `None`
+    /// once the client has ended.
     fn next_reading(&self) -> Option<u64> {
         let rests = |readings: &mut Readings| !readings.is_over && readings.done == readings.asked;
         let woken = self.woken.wait_timeout_while(lock(&self.readings), INTERVAL, rests);

@@ -1,5 +1,5 @@
-//! A client's list caches, one for each server. This file also opens the connections without locks that fetch a full list, or
-//! that test the network path (see `network_path.rs`).
+//! A client's list caches, one for each server. This file also opens the connections without locks
+//! that fetch a full list, or that test the network path (see `network_path.rs`).
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -15,7 +15,8 @@ use crate::redis::server::Server;
 use crate::redis::transport::Address;
 use crate::runtime::KeepAlive;
 
-/// The time limit for opening a separate connection for the full list. After that, a waiter's own connection fetches the list.
+/// The time limit for opening a separate connection for the full list. After that, a waiter's own
+/// connection fetches the list.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
 /// The list caches outlive the connections, because each short attempt may have a new one.
@@ -32,7 +33,8 @@ struct ServerListCache {
 }
 
 impl ListCaches {
-    /// The destination of a new connection to this address. Forgets the servers that the client has stopped using.
+    /// The destination of a new connection to this address. Forgets the servers that the client has
+    /// stopped using.
     pub(super) fn destination(
         &self,
         server: Server,
@@ -86,8 +88,9 @@ impl Peer for ServerListCache {
 }
 
 impl ServerListCache {
-    /// Opens a connection without locks. The caller holds the mutex of a waiter's connection. Locking the new connection too
-    /// cannot deadlock, because a connection without locks never locks another one.
+    /// Opens a connection without locks. The caller holds the mutex of a waiter's connection.
+    /// Locking the new connection too cannot deadlock, because a connection without locks never
+    /// locks another one.
     fn open(self: &Arc<Self>, limit: Duration) -> Result<Arc<Connection>> {
         let (server, address) = (self.server.clone(), self.address.clone());
         let to = Destination { server, address, list_cache: self.clone(), peer: self.clone() };

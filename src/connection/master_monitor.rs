@@ -1,7 +1,9 @@
-//! Ends connections to servers that are no longer the master, with all locks on them. Only for clients with sentinels.
+//! Ends connections to servers that are no longer the master, with all locks on them. Only for
+//! clients with sentinels.
 //!
-//! The router's threads ask the sentinels, and report changes. The system's resolver can block those threads, so it is the
-//! keep-alive thread that notices when the sentinels have been silent for too long.
+//! The router's threads ask the sentinels, and report changes. The system's resolver can block
+//! those threads, so it is the keep-alive thread that notices when the sentinels have been silent
+//! for too long.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
@@ -16,16 +18,16 @@ use crate::routing::router::SentinelRoutes;
 use crate::routing::{SentinelListener, Target};
 use crate::runtime::{KeepAlive, Task, Timer};
 
-/// While the sentinels do not confirm the master, connections with reservations are ended. This is how often the monitor looks
-/// for further connections to end.
+/// While the sentinels do not confirm the master, connections with reservations are ended. This is
+/// how often the monitor looks for further connections to end.
 const RECHECK: Duration = Duration::from_millis(100);
 
 pub(super) struct MasterMonitor {
     target: Arc<Target>,
     connections: Mutex<Vec<Weak<Connection>>>,
     followers: Mutex<Followers>,
-    /// The time at which the keep-alive thread checks the sentinels. `None` before the first connection, and once the monitor has
-    /// ended.
+    /// The time at which the keep-alive thread checks the sentinels. `None` before the first
+    /// connection, and once the monitor has ended.
     alarm: Mutex<Option<Timer>>,
 }
 
@@ -33,7 +35,8 @@ pub(super) struct MasterMonitor {
 #[derive(Default)]
 struct Followers {
     locks: Vec<Weak<dyn RequestListener>>,
-    /// The lowest `down-after-milliseconds` among the sentinels, as last seen. The locks are told when it falls.
+    /// The lowest `down-after-milliseconds` among the sentinels, as last seen. The locks are told
+    /// when it falls.
     down_after: Option<Duration>,
 }
 
@@ -147,8 +150,8 @@ impl Task for MasterMonitor {
             alarm.set(None);
         }
         let why = "no sentinel has confirmed the master for too long: there may be a new one";
-        // A sentinel may have confirmed the master since the alarm was set. Then the connections stay, except that those with
-        // reservations end if the sentinels' votes have expired.
+        // A sentinel may have confirmed the master since the alarm was set. Then the connections
+        // stay, except that those with reservations end if the sentinels' votes have expired.
         if self.read(SentinelRoutes::lapse).is_some_and(|at| at > Instant::now()) {
             if self.vouched_until().is_some_and(|end| end <= Instant::now()) {
                 self.abort(Connection::is_reserving, why);

@@ -1,7 +1,8 @@
 //! A client's connections to its servers, and their [`Pool`].
 //!
-//! A [`session`] is the state of one connection, without I/O. A [`Connection`], in [`driver`], adds the socket and the mutex. The
-//! keep-alive thread of `runtime` serves it, or a thread that waits in an acquire on it.
+//! A [`session`] is the state of one connection, without I/O. A [`Connection`], in [`driver`], adds
+//! the socket and the mutex. The keep-alive thread of `runtime` serves it, or a thread that waits
+//! in an acquire on it.
 //!
 //! Start with `Connection::serve` in `driver/caller.rs` and `Connection::poll` in `driver/mod.rs`.
 

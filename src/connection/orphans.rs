@@ -1,6 +1,6 @@
-//! Removes reservations whose connection has ended before it could do that, and periods whose job has not started. Otherwise
-//! the next holder would have to wait until they expire.
-//! While there is such work, a client has one thread for each server, four at most.
+//! Removes reservations whose connection has ended before it could do that, and periods whose job
+//! has not started. Otherwise the next holder would have to wait until they expire. While there is
+//! such work, a client has one thread for each server, four at most.
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -18,11 +18,12 @@ use crate::redis::resp::{Answer, Commands, Frame, Reason};
 use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn_when_possible;
 
-/// The time between two tries. It does not grow: when the server is back, the entry makes a free lock look taken until the next try,
-/// and a period stays if the program ends before that.
+/// The time between two tries. It does not grow: when the server is back, the entry makes a free
+/// lock look taken until the next try, and a period stays if the program ends before that.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The time limit for one try. It doubles after each failure, up to the second value, for servers that are far away.
+/// The time limit for one try. It doubles after each failure, up to the second value, for servers
+/// that are far away.
 const PATIENCE: Backoff = Backoff::from_millis(250, 2_000);
 
 /// How many entries one connection removes.
@@ -31,19 +32,22 @@ const AT_ONCE: usize = 256;
 /// For how long the thread tries to remove a period.
 const PERIOD_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How many nodes of a cluster get a queue and a thread of their own. Removals for further nodes join the queue whose tries have
-/// failed least often.
+/// How many nodes of a cluster get a queue and a thread of their own. Removals for further nodes
+/// join the queue whose tries have failed least often.
 const THREADS: usize = 4;
 
-/// The entries that a client has to remove. Each server has a queue, so that a stalled one does not hold up the others.
+/// The entries that a client has to remove. Each server has a queue, so that a stalled one does not
+/// hold up the others.
 pub(crate) struct Orphans {
     connector: Connector,
-    /// One queue of removals for each thread that runs or is about to start. Unused places are `None`.
+    /// One queue of removals for each thread that runs or is about to start. Unused places are
+    /// `None`.
     queues: Mutex<[Option<RemovalQueue>; THREADS]>,
 }
 
 struct RemovalQueue {
-    /// The cluster slots of the server that the queue's thread works on. New removals in these slots join this queue.
+    /// The cluster slots of the server that the queue's thread works on. New removals in these
+    /// slots join this queue.
     slots: Vec<RangeInclusive<u16>>,
     waiting: Vec<Removal>,
     patience: Backoff,
@@ -64,7 +68,8 @@ impl Orphans {
         Arc::new(Self { connector: connector.clone(), queues: Mutex::default() })
     }
 
-    /// Removes an entry as soon as the server can be reached. Calls `done` when it is removed, or with the reason to give up.
+    /// Removes an entry as soon as the server can be reached. Calls `done` when it is removed, or
+    /// with the reason to give up.
     pub(crate) fn add(
         self: &Arc<Self>,
         names: Arc<Names>,
@@ -135,7 +140,8 @@ impl Orphans {
         }
     }
 
-    /// Takes the first removal of a queue, and others for the same server. Also returns the time limit for this try.
+    /// Takes the first removal of a queue, and others for the same server. Also returns the time
+    /// limit for this try.
     fn next_batch(&self, at: usize) -> Option<(Vec<Removal>, Duration)> {
         let mut queues = lock(&self.queues);
         queues[at].take_if(|queue| queue.waiting.is_empty());
@@ -147,8 +153,8 @@ impl Orphans {
         ))
     }
 
-    /// Removes the entries, and returns a separate outcome for each. So if a node refuses one entry because its cluster slot is
-    /// moving, the other entries still count as removed.
+    /// Removes the entries, and returns a separate outcome for each. So if a node refuses one entry
+    /// because its cluster slot is moving, the other entries still count as removed.
     fn remove(&self, batch: &[Removal], patience: Duration) -> Vec<Result<()>> {
         let Some(Removal { names, .. }) = batch.first() else { return Vec::new() };
         let outcomes = RefCell::new(Vec::new());
@@ -163,7 +169,8 @@ impl Orphans {
             }
             blocking.send(commands);
             outcomes.replace(batch.iter().map(|_| await_removal(blocking)).collect::<Result<_>>()?);
-            // Pass a refusal on to the connector, which then doubts that this server is still the master.
+            // Pass a refusal on to the connector, which then doubts that this server is still the
+            // master.
             outcomes.borrow().iter().try_for_each(Result::clone)
         };
         let via = Via::Background { patience, login: None };
@@ -188,8 +195,8 @@ impl Removal {
     }
 }
 
-/// Waits for the reply to the removal of an entry. The outer `Result` is an error if the connection fails, and the inner one if
-/// the server refuses the removal.
+/// Waits for the reply to the removal of an entry. The outer `Result` is an error if the connection
+/// fails, and the inner one if the server refuses the removal.
 fn await_removal(blocking: &mut BlockingConnection) -> Result<Result<()>> {
     loop {
         if let Frame::Answer(Answer::Unreserved(_, outcome)) =

@@ -62,7 +62,8 @@ pub(crate) fn ask(
     Ok(seen)
 }
 
-/// Tries a script with keys in the first and the last hash slot. The documented ACL rule allows both.
+/// Tries a script with keys in the first and the last hash slot. The documented ACL rule allows
+/// both.
 fn refuses_two_slots(connection: &mut BlockingConnection) -> Result<bool> {
     let [first, last] = [0, 16_383].map(|slot| Names::master_key(Some(slot)));
     let reply = question(connection, &["EVAL", READING_SCRIPT, "2", &first, &last])?;
@@ -71,14 +72,15 @@ fn refuses_two_slots(connection: &mut BlockingConnection) -> Result<bool> {
 
 fn is_only_node(connection: &mut BlockingConnection) -> Result<bool> {
     let info = info_fields(&question(connection, &["CLUSTER", "INFO"])?.text().unwrap_or_default());
-    // Trust `cluster_size` only if the cluster is up. Just after its start, a node reports 1 because it has not counted the
-    // masters yet.
+    // Trust `cluster_size` only if the cluster is up. Just after its start, a node reports 1
+    // because it has not counted the masters yet.
     let is_up = info.get("cluster_state").is_some_and(|state| state == "ok");
     Ok(connection.server().access.cluster_node.is_pinned()
         || is_up && number(&info, "cluster_size") == Some(1))
 }
 
-/// Asks for the server's role with the commands that a member uses. If they are refused, returns the ACL rule that is missing.
+/// Asks for the server's role with the commands that a member uses. If they are refused, returns
+/// the ACL rule that is missing.
 fn role_needs(connection: &mut BlockingConnection) -> Result<Option<&'static str>> {
     let is_resp2 = connection.server().version().is_resp2();
     let Some(reason) = say_hello(connection)?.reason() else { return Ok(None) };
@@ -88,18 +90,19 @@ fn role_needs(connection: &mut BlockingConnection) -> Result<Option<&'static str
     Ok(Some(if matches!(reason, Reason::Forbidden(_)) { rule::HELLO } else { rule::ROLE }))
 }
 
-/// Returns the server's message if it refuses all writes, because it is full or cannot save. The test write is queued in a
-/// transaction and then discarded, so it changes nothing.
+/// Returns the server's message if it refuses all writes, because it is full or cannot save. The
+/// test write is queued in a transaction and then discarded, so it changes nothing.
 fn no_writes(connection: &mut BlockingConnection, names: &Names) -> Result<Option<String>> {
-    // Without `DISCARD` the transaction would never end, and the server would only queue the doctor's further commands. Without
-    // `MULTI`, `INCR` would really change the counter.
+    // Without `DISCARD` the transaction would never end, and the server would only queue the
+    // doctor's further commands. Without `MULTI`, `INCR` would really change the counter.
     if question(connection, &["DISCARD"])?.reason().is_some_and(Reason::is_final)
         || question(connection, &["MULTI"])?.reason().is_some()
     {
         return Ok(None);
     }
     let answer = question(connection, &["INCR", &names.fence_key().to_string()])?;
-    // A full Redis 5 refuses `DISCARD` too. `EXEC` then ends the transaction, which is empty because `INCR` was refused.
+    // A full Redis 5 refuses `DISCARD` too. `EXEC` then ends the transaction, which is empty
+    // because `INCR` was refused.
     if question(connection, &["DISCARD"])?.reason().is_some() && answer.reason().is_some() {
         question(connection, &["EXEC"])?;
     }
@@ -132,8 +135,8 @@ fn protocol(connection: &BlockingConnection) -> &'static str {
     if connection.server().version().is_resp2() { "2" } else { "3" }
 }
 
-/// Sends `HELLO` again, because the login does not keep its answer. It names the protocol in use, so the connection does not
-/// change.
+/// Sends `HELLO` again, because the login does not keep its answer. It names the protocol in use,
+/// so the connection does not change.
 fn say_hello(connection: &mut BlockingConnection) -> Result<Reply> {
     question(connection, &["HELLO", protocol(connection)])
 }
@@ -163,8 +166,8 @@ fn info(connection: &mut BlockingConnection) -> Result<Reading> {
     Ok(Ok(all))
 }
 
-/// Reads `INFO memory`; empty if the server refuses it. This is separate from the other sections, so that such a refusal does
-/// not hide them.
+/// Reads `INFO memory`; empty if the server refuses it. This is separate from the other sections,
+/// so that such a refusal does not hide them.
 pub(super) fn memory(connection: &mut BlockingConnection) -> Result<Map> {
     Ok(info_fields(&question(connection, &["INFO", "memory"])?.text().unwrap_or_default()))
 }
@@ -182,8 +185,8 @@ pub(super) fn config(connection: &mut BlockingConnection) -> Result<Reading> {
     let mut all = Map::new();
     for reply in questions(connection, settings.iter().map(|words| &words[..]))? {
         match reply {
-            // A setting that the server does not know gives an empty reply. A refusal is about `CONFIG GET` itself, so no
-            // setting can be read.
+            // A setting that the server does not know gives an empty reply. A refusal is about
+            // `CONFIG GET` itself, so no setting can be read.
             Reply::Refused(refusal) => return Ok(Err(refusal.to_string())),
             reply => all.extend(map(reply)),
         }
@@ -243,14 +246,15 @@ impl TestCommands<'_> {
         }
     }
 
-    /// A form of the command that changes nothing and disturbs no client, so that it can really be sent.
+    /// A form of the command that changes nothing and disturbs no client, so that it can really be
+    /// sent.
     fn harmless(&self, right: Right) -> Option<Vec<&str>> {
         match right {
-            // A server without users refuses `INCR` only if it was renamed. `INCR` without a key shows that, and changes
-            // nothing.
+            // A server without users refuses `INCR` only if it was renamed. `INCR` without a key
+            // shows that, and changes nothing.
             Right::Token if !self.has_users => Some(vec!["INCR"]),
-            // These cannot be sent safely. `INCR` would change the fencing counter, and a subscription to the lock channel
-            // would make the doctor a member that does not answer.
+            // These cannot be sent safely. `INCR` would change the fencing counter, and a
+            // subscription to the lock channel would make the doctor a member that does not answer.
             Right::Subscribe | Right::Unsubscribe | Right::Token => None,
             Right::Name => Some(vec!["CLIENT", "SETNAME", ""]),
             Right::Publish => {
@@ -258,8 +262,8 @@ impl TestCommands<'_> {
                 Some(vec![publish, &self.response, ""])
             }
             Right::List => Some(vec!["CLIENT", "LIST", "ID", NO_CLIENT]),
-            // Leave out `TYPE pubsub`. Kvrocks ends each connection that matches any one filter, so it would end every
-            // subscriber.
+            // Leave out `TYPE pubsub`. Kvrocks ends each connection that matches any one filter, so
+            // it would end every subscriber.
             Right::Kill => Some(vec!["CLIENT", "KILL", "ID", NO_CLIENT]),
             // The server checks the permission first, and then refuses `later`, which is no number.
             Right::Line => Some(vec!["EXPIRE", &self.tickets, "later"]),
@@ -286,12 +290,14 @@ fn rights(
     for (right, standing) in &mut found {
         let Some(harmless) = words.harmless(*right) else { continue };
         match (*right, &*standing) {
-            // A server can allow `EVAL` and still have its scripts turned off, so run one even after a dry run.
+            // A server can allow `EVAL` and still have its scripts turned off, so run one even
+            // after a dry run.
             (Right::Script, Permission::Given) if runs_reading_script(connection, &words)? => {}
             (Right::Script, Permission::Given | Permission::Unknown) => {
                 *standing = Permission::of_script(&question(connection, &harmless)?);
             }
-            // Where `ACL DRYRUN` gave no answer, test the right by really sending a harmless form of its command.
+            // Where `ACL DRYRUN` gave no answer, test the right by really sending a harmless form
+            // of its command.
             (_, Permission::Unknown) => {
                 *standing = Permission::of(&question(connection, &harmless)?)
             }
@@ -299,8 +305,8 @@ fn rights(
         }
     }
     try_reaping(connection, names, &mut found)?;
-    // Try a real subscription only outside a cluster. Most nodes would refuse it because the channel is in another node's slot,
-    // and a refusal ends the connection.
+    // Try a real subscription only outside a cluster. Most nodes would refuse it because the
+    // channel is in another node's slot, and a refusal ends the connection.
     if !in_cluster && found.contains(&(Right::Subscribe, Permission::Unknown)) {
         subscribe(connection, &words.response, &mut found)?;
     }
@@ -313,11 +319,12 @@ fn runs_reading_script(connection: &mut BlockingConnection, words: &TestCommands
     Ok(matches!(reply, Reply::Number(1)))
 }
 
-/// Sends `CLIENT LIST` and `CLIENT KILL` exactly as a waiter does to reap silent members. A server can allow a command and
-/// still refuse its arguments: Kvrocks allows `CLIENT LIST`, but not with `TYPE`.
+/// Sends `CLIENT LIST` and `CLIENT KILL` exactly as a waiter does to reap silent members. A server
+/// can allow a command and still refuse its arguments: Kvrocks allows `CLIENT LIST`, but not with
+/// `TYPE`.
 ///
-/// Like a waiter, this sends `CLIENT KILL` only if the list has worked. On Kvrocks, `CLIENT KILL ID … TYPE pubsub` would end
-/// every subscriber, whatever the id.
+/// Like a waiter, this sends `CLIENT KILL` only if the list has worked. On Kvrocks,
+/// `CLIENT KILL ID … TYPE pubsub` would end every subscriber, whatever the id.
 fn try_reaping(
     connection: &mut BlockingConnection,
     names: &Names,
@@ -358,13 +365,15 @@ fn dry_run(
 ) -> Result<Permission> {
     let words: Vec<_> = ["ACL", "DRYRUN", user].iter().chain(command).copied().collect();
     Ok(match question(connection, &words)? {
-        // The server has refused `ACL DRYRUN` itself, so it is unknown whether the user may run `command`.
+        // The server has refused `ACL DRYRUN` itself, so it is unknown whether the user may run
+        // `command`.
         Reply::Refused(refusal) if refusal.reason != Reason::CommandNotFound => Permission::Unknown,
         reply => Permission::of(&reply),
     })
 }
 
-/// Tries to subscribe and to unsubscribe. This has to come last, because a refusal ends the connection.
+/// Tries to subscribe and to unsubscribe. This has to come last, because a refusal ends the
+/// connection.
 fn subscribe(
     connection: &mut BlockingConnection,
     channel: &str,
@@ -396,7 +405,8 @@ fn subscribe(
                     (Status::Denied, Some(Cause::ForbiddenName)) => Permission::NoName,
                     (Status::Denied, _) => Permission::NoCommand,
                     (_, Some(Cause::UnknownCommand)) => Permission::Missing,
-                    // The server checks permissions first, so any other error shows that the command is allowed.
+                    // The server checks permissions first, so any other error shows that the
+                    // command is allowed.
                     _ => Permission::Given,
                 };
                 stand(right, permission);

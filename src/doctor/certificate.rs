@@ -7,7 +7,8 @@ use crate::redis::transport::{HORIZON, Validity};
 
 const SUBJECT: &str = "certificate";
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// A certificate that expires sooner than this is a danger: the person who renews it may be away for that long.
+/// A certificate that expires sooner than this is a danger: the person who renews it may be away
+/// for that long.
 const URGENT: Duration = Duration::from_secs(3 * 24 * 3600);
 
 /// Judges the certificate of the server `whose`. Returns `None` without TLS.

@@ -88,11 +88,13 @@ fn look_at(
     Ok(Examined { place, findings, facts })
 }
 
-/// The values that should be equal at all nodes: the version, and the settings that this node reveals.
+/// The values that should be equal at all nodes: the version, and the settings that this node
+/// reveals.
 fn facts(seen: &ServerInfo, findings: &[Finding]) -> Vec<(String, String)> {
     let server = findings.iter().find(|finding| finding.subject == "server");
     let version = server.map(|finding| ("version".to_owned(), finding.found.clone()));
-    // Leave out `lua-time-limit`. It is the old name of `busy-reply-threshold`, so a difference would be reported twice.
+    // Leave out `lua-time-limit`. It is the old name of `busy-reply-threshold`, so a difference
+    // would be reported twice.
     let config = seen.config.iter().flatten().filter(|(name, _)| *name != "lua-time-limit");
     let settings = config.map(|(name, value)| (name.clone(), value.clone()));
     version.into_iter().chain(settings).collect()
@@ -240,7 +242,8 @@ fn differences(nodes: &[Examined]) -> Vec<Finding> {
     differing.map(finding).collect()
 }
 
-/// Combines equal findings of several nodes into one. If not all nodes have it, the finding names those that do.
+/// Combines equal findings of several nodes into one. If not all nodes have it, the finding names
+/// those that do.
 fn merge(nodes: &[Examined]) -> Vec<Finding> {
     let mut groups: Vec<(&Finding, Vec<&str>)> = Vec::new();
     for node in nodes {
@@ -258,7 +261,8 @@ fn merge(nodes: &[Examined]) -> Vec<Finding> {
         } else if finding.severity > Severity::Fine {
             merged.push(finding.clone().at(&places.join(", ")));
         } else if !merged.iter().any(|known| is_well(known, &finding.subject)) {
-            // Good findings often differ only in a number, such as the round trip. Report them as one line for each subject.
+            // Good findings often differ only in a number, such as the round trip. Report them as
+            // one line for each subject.
             let well = |node: &&Examined| {
                 node.findings.iter().any(|found| is_well(found, &finding.subject))
             };

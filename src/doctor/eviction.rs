@@ -1,5 +1,5 @@
-//! Judges whether a server evicts keys when it is full. Periods and reservations are keys with an expiry, so every policy but
-//! `noeviction` can remove them.
+//! Judges whether a server evicts keys when it is full. Periods and reservations are keys with an
+//! expiry, so every policy but `noeviction` can remove them.
 
 use super::finding::Finding;
 use super::seen::{Map, Reading, number};
@@ -7,15 +7,16 @@ use super::seen::{Map, Reading, number};
 const NAME: &str = "maxmemory-policy";
 pub(super) const FIX: &str = "CONFIG SET maxmemory-policy noeviction";
 
-/// A server's `maxmemory-policy`, and whether `maxmemory` is set. Without that limit the policy has no effect.
+/// A server's `maxmemory-policy`, and whether `maxmemory` is set. Without that limit the policy has
+/// no effect.
 pub(super) struct Policy<'a> {
     pub(super) name: &'a str,
     is_limited: bool,
 }
 
 impl<'a> Policy<'a> {
-    /// Reads the policy from the reply to `CONFIG GET`, or else from that to `INFO memory`, because many providers do not allow
-    /// `CONFIG`.
+    /// Reads the policy from the reply to `CONFIG GET`, or else from that to `INFO memory`, because
+    /// many providers do not allow `CONFIG`.
     pub(super) fn of(config: &'a Reading, memory: &'a Map) -> Option<Self> {
         let read = |map: &'a Map, key| {
             Some(Self { name: map.get(key)?, is_limited: number(map, "maxmemory")? > 0 })

@@ -17,12 +17,13 @@ use crate::protocol::Names;
 use crate::redis::server::BlockingConnection;
 
 impl Client {
-    /// Checks the server, or each node of a cluster, for problems that endanger locks. Returns the findings, the worst
-    /// first.
+    /// Checks the server, or each node of a cluster, for problems that endanger locks. Returns the
+    /// findings, the worst first.
     ///
-    /// The checks cover the kind of server, its settings, the permissions of the user, and the time of a round trip.
-    /// `name` is a lock that the user wants to use there. With it, the checks also cover the permissions for its
-    /// channels and keys, and whether its clients answer. Changes nothing on the server.
+    /// The checks cover the kind of server, its settings, the permissions of the user, and the time
+    /// of a round trip. `name` is a lock that the user wants to use there. With it, the checks also
+    /// cover the permissions for its channels and keys, and whether its clients answer. Changes
+    /// nothing on the server.
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.
@@ -73,8 +74,8 @@ impl Client {
     }
 }
 
-/// Asks one server and judges its answers. `named` says whether the user has named the lock. Otherwise its name is made
-/// up.
+/// Asks one server and judges its answers. `named` says whether the user has named the lock.
+/// Otherwise its name is made up.
 fn examine_one(
     connection: &mut BlockingConnection,
     user: &str,
@@ -96,7 +97,8 @@ fn examine_one(
     Ok(findings)
 }
 
-/// Turns a failed login into a finding, if the cause is a problem of the server. Otherwise returns `None`.
+/// Turns a failed login into a finding, if the cause is a problem of the server. Otherwise returns
+/// `None`.
 fn of_failure(error: &Error) -> Option<Finding> {
     let words = error.message();
     match error.status() {
@@ -116,8 +118,8 @@ fn of_failure(error: &Error) -> Option<Finding> {
     }
 }
 
-/// Warns if a member of the lock uses another database than `own`, which is that of the URL. Otherwise, if `own` is not 0,
-/// points out that all databases share the locks.
+/// Warns if a member of the lock uses another database than `own`, which is that of the URL.
+/// Otherwise, if `own` is not 0, points out that all databases share the locks.
 fn of_databases(own: i64, members: &[Member]) -> Option<Finding> {
     let others: BTreeSet<_> =
         members.iter().filter_map(|member| member.database).filter(|db| *db != own).collect();

@@ -14,8 +14,9 @@ use crate::redis::resp::Reply;
 use crate::redis::server::{BlockingConnection, DEMOTED_WITHIN};
 use crate::routing::Target;
 
-/// How long a holder of `portalock run` needs to stop by default: a session timeout of 10 s plus a grace of 10 s. The advice for
-/// `reservation_time` covers at least this, since the library's defaults are shorter.
+/// How long a holder of `portalock run` needs to stop by default: a session timeout of 10 s plus a
+/// grace of 10 s. The advice for `reservation_time` covers at least this, since the library's
+/// defaults are shorter.
 const OF_COMMAND: Duration = Duration::from_secs(20);
 
 /// Whether the URL names one server, and neither sentinels nor a cluster.
@@ -23,7 +24,8 @@ pub(super) fn is_plain(target: &Target) -> bool {
     target.sentinels().is_none() && target.cluster().is_none()
 }
 
-/// Returns how many sentinels watch a server that the URL names directly. Zero for the URL of sentinels or of a cluster.
+/// Returns how many sentinels watch a server that the URL names directly. Zero for the URL of
+/// sentinels or of a cluster.
 pub(super) fn hidden_sentinels(
     connection: &mut BlockingConnection,
     target: &Target,
@@ -34,7 +36,8 @@ pub(super) fn hidden_sentinels(
     Ok(watched::count(connection)?.unwrap_or(0))
 }
 
-/// Returns the session timeout plus grace of each holder that has a reservation. `None` if the server refuses to tell.
+/// Returns the session timeout plus grace of each holder that has a reservation. `None` if the
+/// server refuses to tell.
 pub(super) fn times_of_holders(
     connection: &mut BlockingConnection,
     names: &Names,
@@ -53,7 +56,8 @@ fn plain_url(sentinels: i64) -> String {
     format!("{sentinels} watch this server, but the URL does not name them")
 }
 
-/// A finding for locks without `reconnect`, if sentinels watch the server but the URL names the server directly.
+/// A finding for locks without `reconnect`, if sentinels watch the server but the URL names the
+/// server directly.
 pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
     let why = "after a failover the old master keeps running for a few seconds, and two clients can hold a lock";
     let fix =
@@ -68,9 +72,9 @@ pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
     })
 }
 
-/// A finding for locks with `reconnect`, if sentinels watch the server but the URL names the server directly. After a failover,
-/// holders then stay at the old master until it is made a replica, so the new master's pause has to outlast that. `holders` are
-/// the [`times_of_holders`].
+/// A finding for locks with `reconnect`, if sentinels watch the server but the URL names the server
+/// directly. After a failover, holders then stay at the old master until it is made a replica, so
+/// the new master's pause has to outlast that. `holders` are the [`times_of_holders`].
 pub(super) fn of_reservation_time(
     sentinels: i64,
     target: &Target,
@@ -105,8 +109,9 @@ pub(super) fn of_reservation_time(
     })
 }
 
-/// Judges whether the session timeouts outlast a failover, with sentinels or in a cluster. Call this after `target` has found
-/// the master, because only then does it know how long a failover takes.
+/// Judges whether the session timeouts outlast a failover, with sentinels or in a cluster. Call
+/// this after `target` has found the master, because only then does it know how long a failover
+/// takes.
 pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Duration]) -> Finding {
     const NAME: &str = "session_timeout";
     let (outage, enough) = (span(target.failover_time()), target.session_for_failover());
@@ -131,7 +136,8 @@ pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Dura
     )
 }
 
-/// Judges the session timeout if the URL has `max_pause`. The user has then accepted that a master's crash may end holds.
+/// Judges the session timeout if the URL has `max_pause`. The user has then accepted that a
+/// master's crash may end holds.
 pub(super) fn of_session_within_max_pause(target: &Target, options: &LockOptions) -> Finding {
     const NAME: &str = "session_timeout";
     let options = options.clone().reconnect(true).clone();

@@ -1,4 +1,5 @@
-//! Judges the URL parameter `fixed_server=yes`: that only one process answers at the address, and never as a replica.
+//! Judges the URL parameter `fixed_server=yes`: that only one process answers at the address, and
+//! never as a replica.
 
 use super::ask::{info_fields, questions};
 use super::finding::Finding;
@@ -10,8 +11,8 @@ use crate::routing::Target;
 
 const NAME: &str = "fixed_server";
 
-/// A finding of danger if the URL has `fixed_server=yes`, but the master at that address can change. `sentinels` is how many
-/// watch the server.
+/// A finding of danger if the URL has `fixed_server=yes`, but the master at that address can
+/// change. `sentinels` is how many watch the server.
 pub(super) fn objection(
     connection: &mut BlockingConnection,
     target: &Target,

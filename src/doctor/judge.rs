@@ -9,7 +9,8 @@ use super::seen::{Map, ServerInfo, number, span, speaks_resp2};
 use super::settings::{of_cluster, settings};
 use crate::redis::resp::{Reason, Refusal};
 
-/// With fewer free connections than this, the server counts as nearly full, even if less than 80 % are in use.
+/// With fewer free connections than this, the server counts as nearly full, even if less than 80 %
+/// are in use.
 const MIN_FREE: u64 = 8;
 
 /// Judges a single server.
@@ -78,7 +79,8 @@ fn no_writes(words: &str) -> Finding {
 }
 
 fn no_settings(words: &str) -> Finding {
-    // If the server does not know `CONFIG`, the command was renamed. No ACL rule can allow it then, so do not suggest one.
+    // If the server does not know `CONFIG`, the command was renamed. No ACL rule can allow it then,
+    // so do not suggest one.
     let fix = match Refusal::new(words).reason {
         Reason::UnknownCommand => {
             "compare the server's configuration file, or the settings in the provider's console, with \
@@ -111,7 +113,8 @@ fn server(seen: &ServerInfo) -> Finding {
         Some((*name, told(seen, &key, &key)?))
     });
     let (name, version) = other.unwrap_or_else(|| {
-        // Old versions of Redis report their version but not their name, so a server with `redis_version` counts as Redis.
+        // Old versions of Redis report their version but not their name, so a server with
+        // `redis_version` counts as Redis.
         let unnamed = if info("redis_version").is_some() { "redis" } else { "unknown" };
         let name = told(seen, "server", "server_name").unwrap_or(unnamed);
         (name, told(seen, "version", "redis_version").unwrap_or("unknown"))
@@ -124,7 +127,8 @@ fn server(seen: &ServerInfo) -> Finding {
                    get the lock while a writer holds it";
         return Finding::warning("server", found, why, "use Valkey 8 or Redis");
     }
-    // `./dev cousins` runs the tests on Valkey and Redict. Both are forks of Redis 7.2, so none of their versions is too old.
+    // `./dev cousins` runs the tests on Valkey and Redict. Both are forks of Redis 7.2, so none of
+    // their versions is too old.
     if ["valkey", "redict"].contains(&name) {
         return Finding::fine("server", found);
     }

@@ -12,8 +12,8 @@ const SUBJECT: &str = "lock";
 /// How long the other clients have to answer after one has been found silent.
 const AFTER_SILENCE: Duration = Duration::from_secs(1);
 
-/// Returns the findings about the named lock, and its known members. An error gives no finding, because the checks of the server
-/// and of the rights report its cause.
+/// Returns the findings about the named lock, and its known members. An error gives no finding,
+/// because the checks of the server and of the rights report its cause.
 pub(super) fn examine(
     client: &Client,
     name: &str,

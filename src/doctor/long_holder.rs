@@ -1,4 +1,5 @@
-//! Finds holders whose times outlast the pause of a URL with `max_pause`, such as a job that began before the URL was changed.
+//! Finds holders whose times outlast the pause of a URL with `max_pause`, such as a job that began
+//! before the URL was changed.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::routing::pause_for;
 
 const SUBJECT: &str = "max_pause";
 
-/// A finding if one of the `members` holds the named lock with `reconnect`, and could still work when a new master's pause ends.
+/// A finding if one of the `members` holds the named lock with `reconnect`, and could still work
+/// when a new master's pause ends.
 pub(super) fn examine(
     client: &Client,
     name: &str,
@@ -35,7 +37,8 @@ pub(super) fn examine(
     if slots.is_empty() {
         return None;
     }
-    // The id of a holder that runs an earlier release does not show whether it has `reconnect`. Only a reservation proves that.
+    // The id of a holder that runs an earlier release does not show whether it has `reconnect`.
+    // Only a reservation proves that.
     let ask = |connection: &mut BlockingConnection| {
         let mut times = Vec::new();
         for slot in &slots {

@@ -1,7 +1,8 @@
 //! Checks a server for problems that endanger locks.
 //!
-//! `ask` sends the questions for every server, and `judge`, `settings` and `rights` judge the answers. Each other file asks
-//! about one subject. The doctor leaves no change on the server. Start with `examine`.
+//! `ask` sends the questions for every server, and `judge`, `settings` and `rights` judge the
+//! answers. Each other file asks about one subject. The doctor leaves no change on the server.
+//! Start with `examine`.
 
 mod ask;
 mod certificate;

@@ -1,5 +1,5 @@
-//! Says how long an acquire with `reconnect` would wait for a new master, now and after the next failover. A pause ends by
-//! itself, so these findings are all rated as fine.
+//! Says how long an acquire with `reconnect` would wait for a new master, now and after the next
+//! failover. A pause ends by itself, so these findings are all rated as fine.
 
 use std::time::{Duration, Instant};
 
@@ -16,16 +16,18 @@ use crate::routing::Target;
 /// The default of both `--session-timeout` and `--grace` of `portalock run`.
 const OF_COMMAND: Duration = Duration::from_secs(10);
 
-/// How long a failover takes with sentinels whose `down-after-milliseconds` is 5000, and in a cluster whose
-/// `cluster-node-timeout` is 5000. If failovers take longer than this, the doctor advises setting that value to 5000.
+/// How long a failover takes with sentinels whose `down-after-milliseconds` is 5000, and in a
+/// cluster whose `cluster-node-timeout` is 5000. If failovers take longer than this, the doctor
+/// advises setting that value to 5000.
 const QUICK_SENTINELS: Duration = Duration::from_secs(8);
 const QUICK_CLUSTER: Duration = Duration::from_millis(10_500);
 
-/// The shortest `max_pause` in whole seconds with which the default session timeout is at least 4 s, both in the library and in
-/// `portalock run`.
+/// The shortest `max_pause` in whole seconds with which the default session timeout is at least
+/// 4 s, both in the library and in `portalock run`.
 const SUGGESTED_MAX_PAUSE: Duration = Duration::from_secs(8);
 
-/// How long a new master pauses: for a lock with the caller's options, and for `portalock run` with its default grace.
+/// How long a new master pauses: for a lock with the caller's options, and for `portalock run` with
+/// its default grace.
 pub(super) struct Lengths {
     own: Duration,
     of_command: Duration,
@@ -34,7 +36,8 @@ pub(super) struct Lengths {
 }
 
 impl Lengths {
-    /// Call this after `target` has found the master, because only then does it know how long a failover takes.
+    /// Call this after `target` has found the master, because only then does it know how long a
+    /// failover takes.
     pub(super) fn new(
         target: &Target,
         options: &LockOptions,
@@ -52,7 +55,8 @@ impl Lengths {
         Ok(Self { own: length(&mut options.clone()), of_command, is_extended })
     }
 
-    /// What has to go with each advice that shortens the pause. Holders that still run with the old URL need the old pause.
+    /// What has to go with each advice that shortens the pause. Holders that still run with the old
+    /// URL need the old pause.
     pub(super) fn precaution(&self) -> String {
         let seconds = self.own.max(self.of_command).as_millis().div_ceil(1_000);
         format!("until all clients have restarted with it, also set reservation_time={seconds}")
@@ -82,7 +86,8 @@ pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
     } else if remedies.is_empty() {
         "it grows with session_timeout and grace".to_owned()
     } else if lengths.is_extended || (target.sentinels().is_some() && !target.counts_majority()) {
-        // These remedies change the URL. Running holders follow a changed setting of the servers, but not a changed URL.
+        // These remedies change the URL. Running holders follow a changed setting of the servers,
+        // but not a changed URL.
         format!("to shorten it, {}; {}", remedies.join(", and "), lengths.precaution())
     } else {
         format!("to shorten it, {}", remedies.join(", and "))
@@ -95,7 +100,8 @@ pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
     Finding::fine("next failover", found)
 }
 
-/// Suggests `max_pause` if that would at least halve the pause, and holds would still outlast a planned failover.
+/// Suggests `max_pause` if that would at least halve the pause, and holds would still outlast a
+/// planned failover.
 pub(super) fn offer_of_max_pause(
     target: &Target,
     lengths: &Lengths,
@@ -148,8 +154,8 @@ pub(super) fn of_master(
     Ok(Some(Finding::fine("pause", found)))
 }
 
-/// Reports the pause that `portalock holders` shows. It follows the times of the lock's own clients,
-/// of which [`of_master`] knows nothing.
+/// Reports the pause that `portalock holders` shows. It follows the times of the lock's own
+/// clients, of which [`of_master`] knows nothing.
 pub(super) fn of_record(name: &str, pause: Pause) -> Finding {
     let found = format!(
         "the server counts as a new master, and lets holders return: {name:?} is paused for up to {}",
@@ -158,8 +164,8 @@ pub(super) fn of_record(name: &str, pause: Pause) -> Finding {
     Finding::fine("pause", found)
 }
 
-/// A finding if a member has stored a longer pause for this lock. Such a pause delays every client, with or without
-/// `reconnect`.
+/// A finding if a member has stored a longer pause for this lock. Such a pause delays every client,
+/// with or without `reconnect`.
 pub(super) fn of_lock(name: &str, pause: Pause) -> Option<Finding> {
     let found = format!(
         "{name:?} is granted to nobody for another {}, so that a holder with longer times can return; if that holder \

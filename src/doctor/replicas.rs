@@ -1,4 +1,5 @@
-//! Judges what `min-replicas-to-write` means for holds with `reconnect`. A master that refuses writes renews no reservation.
+//! Judges what `min-replicas-to-write` means for holds with `reconnect`. A master that refuses
+//! writes renews no reservation.
 
 use std::time::Duration;
 
@@ -11,8 +12,9 @@ use crate::routing::Target;
 
 const NAME: &str = "min-replicas-to-write";
 
-/// The shortest `max_pause` whose default session timeout outlasts a replica's synchronisation, which Redis delays by 5 s
-/// (`repl-diskless-sync-delay`). `portalock run` needs more for the same session timeout, because it keeps half for its grace.
+/// The shortest `max_pause` whose default session timeout outlasts a replica's synchronisation,
+/// which Redis delays by 5 s (`repl-diskless-sync-delay`). `portalock run` needs more for the same
+/// session timeout, because it keeps half for its grace.
 const LEAST_MAX_PAUSE: Duration = Duration::from_secs(12);
 const LEAST_OF_COMMAND: Duration = Duration::from_secs(21);
 
@@ -32,7 +34,8 @@ impl Replicas {
         Ok(Self {
             least: config.as_ref().ok().and_then(|config| number(config, NAME)),
             connected: number(&info, "connected_slaves"),
-            // The server has this field only while the setting is in force, so a user without `CONFIG GET` can tell too.
+            // The server has this field only while the setting is in force, so a user without
+            // `CONFIG GET` can tell too.
             are_needed: info.contains_key("min_slaves_good_slaves"),
         })
     }
@@ -51,7 +54,8 @@ impl Replicas {
         })
     }
 
-    /// A finding if `max_pause` leaves holders too little time to wait until a new master has a replica.
+    /// A finding if `max_pause` leaves holders too little time to wait until a new master has a
+    /// replica.
     pub(super) fn of_max_pause(&self, target: &Target) -> Option<Finding> {
         let max_pause = target.max_pause()?.span;
         if !self.are_needed || max_pause >= LEAST_OF_COMMAND {

@@ -1,4 +1,5 @@
-//! What the options `reconnect` and `fencing_clock` need from the master of a lock. `docs/reconnect.md` has the rules.
+//! What the options `reconnect` and `fencing_clock` need from the master of a lock.
+//! `docs/reconnect.md` has the rules.
 
 use std::time::Duration;
 
@@ -18,14 +19,15 @@ use crate::protocol::{Mode, Names};
 use crate::redis::resp::rule;
 use crate::redis::server::BlockingConnection;
 
-/// Placeholders in the commands below: for the key of the writer's reservation, the key that says since when the server is the
-/// master, and the fencing counter.
+/// Placeholders in the commands below: for the key of the writer's reservation, the key that says
+/// since when the server is the master, and the fencing counter.
 const HOLD: &str = "HOLD";
 const MASTER: &str = "MASTER";
 const FENCE: &str = "FENCE";
 
-/// The commands that reservations and `fencing_clock` need, each in a form that changes nothing. The writes have invalid
-/// arguments or an empty field name; the server checks the permission first.
+/// The commands that reservations and `fencing_clock` need, each in a form that changes nothing.
+/// The writes have invalid arguments or an empty field name; the server checks the permission
+/// first.
 const NEEDED: [&[&str]; 14] = [
     &["EVAL", "return 1", "0"],
     &["TIME"],
@@ -47,9 +49,10 @@ const NEEDED: [&[&str]; 14] = [
 const TO_SEE: [&[&str]; 2] = [&["EXISTS", HOLD], &["HGETALL", HOLD]];
 
 impl Client {
-    /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond [`examine`](Self::examine): the
-    /// permissions of the user, the settings that end holds, the times of a failover, and the pause of a new master. It runs
-    /// the scripts of these options on keys of its own, and removes those. In a cluster it asks the master of the lock.
+    /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond
+    /// [`examine`](Self::examine): the permissions of the user, the settings that end holds, the
+    /// times of a failover, and the pause of a new master. It runs the scripts of these options on
+    /// keys of its own, and removes those. In a cluster it asks the master of the lock.
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.
@@ -57,7 +60,8 @@ impl Client {
         self.examine_reconnect_with(name, &LockOptions::new(), timeout)
     }
 
-    /// Like [`examine_reconnect`](Self::examine_reconnect), for locks with the session timeout and the grace of `options`.
+    /// Like [`examine_reconnect`](Self::examine_reconnect), for locks with the session timeout and
+    /// the grace of `options`.
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.
@@ -70,7 +74,8 @@ impl Client {
         self.examine_reconnect_within(name, options, &TimeLimit::in_all(timeout))
     }
 
-    /// For the command: [`examine_reconnect_with`](Self::examine_reconnect_with) with another kind of limit.
+    /// For the command: [`examine_reconnect_with`](Self::examine_reconnect_with) with another kind
+    /// of limit.
     #[doc(hidden)]
     pub fn examine_reconnect_within(
         &self,
@@ -95,14 +100,15 @@ impl Client {
                 findings
                     .extend(failover::of_reservation_time(sentinels, target, options, &holders));
                 findings.extend(fixed_server::objection(connection, target, sentinels)?);
-                // Suggest `fixed_server` only if the user has all rights. Without `INFO`, the doctor would not see replicas
-                // that make it unsafe.
+                // Suggest `fixed_server` only if the user has all rights. Without `INFO`, the
+                // doctor would not see replicas that make it unsafe.
                 if missing.is_empty() {
                     findings.extend(fixed_server::offer(connection, target, sentinels)?);
                 }
                 Ok((findings, missing.is_empty(), holders, sentinels, replicas))
             })?;
-        // Run the scripts only if the user has all rights. Otherwise they could fail halfway, and leave a key behind.
+        // Run the scripts only if the user has all rights. Otherwise they could fail halfway, and
+        // leave a key behind.
         if has_rights {
             let unused = self.names_of(&scripts::unused_name(name))?;
             let run = |connection: &mut BlockingConnection| scripts::examine(connection, &unused);
@@ -120,7 +126,8 @@ impl Client {
         findings.extend(replicas.of_max_pause(target));
         findings.push(pause::of_next_failover(target, &lengths));
         findings.extend(pause::offer_of_max_pause(target, &lengths, &replicas));
-        // The errors of the two questions about the pause are ignored. If the server cannot be used, another finding says so.
+        // The errors of the two questions about the pause are ignored. If the server cannot be
+        // used, another finding says so.
         let found = named.then(|| self.pause(name, limit.left()).ok()).flatten().flatten();
         if let Some(found) = found {
             findings.push(pause::of_record(name, found));
@@ -149,8 +156,9 @@ pub(super) fn of_key_checks(
     Ok((!missing.is_empty()).then(|| Finding::fine("reservations", found)))
 }
 
-/// Sends the commands, and returns the ACL rules that the user lacks for them. A refusal of the lock's keys counts only if the
-/// user has `named` the lock, because a made-up name need not match the user's patterns.
+/// Sends the commands, and returns the ACL rules that the user lacks for them. A refusal of the
+/// lock's keys counts only if the user has `named` the lock, because a made-up name need not match
+/// the user's patterns.
 fn missing_rules(
     connection: &mut BlockingConnection,
     names: &Names,

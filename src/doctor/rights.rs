@@ -18,7 +18,8 @@ pub(crate) enum Right {
     Token,
     /// To use the key that counts tickets, and to let it expire.
     Line,
-    /// In a cluster: to send `PERSIST`. The library uses this write to learn whether a master is cut off from the cluster.
+    /// In a cluster: to send `PERSIST`. The library uses this write to learn whether a master is
+    /// cut off from the cluster.
     Guard,
     /// In a cluster: to ask which node has a slot.
     Slots,
@@ -53,15 +54,16 @@ pub(crate) enum Permission {
     NoName,
     /// The server does not know the command. It may have been renamed.
     Missing,
-    /// The command is allowed, but the server refuses the form that the library sends, with this error.
+    /// The command is allowed, but the server refuses the form that the library sends, with this
+    /// error.
     Refused(String),
     /// The server does not tell, and the command cannot be tried without a change on the server.
     Unknown,
 }
 
 impl Permission {
-    /// Reads the answer to the command itself, or to a dry run. A dry run reports a missing permission as a text, not
-    /// as an error.
+    /// Reads the answer to the command itself, or to a dry run. A dry run reports a missing
+    /// permission as a text, not as an error.
     pub(super) fn of(reply: &Reply) -> Self {
         let reason = match reply {
             Reply::Text(text) => Refusal::of_dry_run(text).map(|refusal| refusal.reason),
@@ -76,8 +78,8 @@ impl Permission {
         }
     }
 
-    /// Reads the answer to a script that cannot fail by itself. So an error with an unknown reason means that no script runs,
-    /// as on Garnet with its default settings.
+    /// Reads the answer to a script that cannot fail by itself. So an error with an unknown reason
+    /// means that no script runs, as on Garnet with its default settings.
     pub(super) fn of_script(reply: &Reply) -> Self {
         match reply {
             Reply::Refused(refusal) if refusal.reason == Reason::Other => {

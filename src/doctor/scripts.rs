@@ -1,4 +1,5 @@
-//! Runs the scripts of `reconnect` and `fencing_clock`. Some services refuse in a script what they allow outside.
+//! Runs the scripts of `reconnect` and `fencing_clock`. Some services refuse in a script what they
+//! allow outside.
 
 use super::ask::info_fields;
 use super::finding::Finding;
@@ -10,17 +11,18 @@ use crate::redis::server::BlockingConnection;
 
 const NAME: &str = "scripts";
 
-/// Returns the name of a lock that nobody uses. It begins like the reservation keys of `name`, so the ACL pattern that allows
-/// those keys also allows all keys of this lock.
+/// Returns the name of a lock that nobody uses. It begins like the reservation keys of `name`, so
+/// the ACL pattern that allows those keys also allows all keys of this lock.
 pub(super) fn unused_name(name: &str) -> String {
     format!("{name}-lock-hold-doctor-{:032x}", unique_id())
 }
 
-/// Runs the scripts for a lock that nobody uses. They leave no key if the user has the rights that reservations need.
+/// Runs the scripts for a lock that nobody uses. They leave no key if the user has the rights that
+/// reservations need.
 pub(super) fn examine(connection: &mut BlockingConnection, unused: &Names) -> Result<Finding> {
     let mut answers = run(connection, unused, true)?;
-    // A cluster node behind a `redis://` URL refuses a script that declares keys of several slots. Try again with only one key
-    // declared, as the library does.
+    // A cluster node behind a `redis://` URL refuses a script that declares keys of several slots.
+    // Try again with only one key declared, as the library does.
     if answers.iter().any(|reply| reply.reason() == Some(Reason::CrossSlot)) {
         answers = run(connection, unused, false)?;
     }

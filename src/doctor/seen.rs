@@ -19,11 +19,13 @@ pub(super) struct ServerInfo {
     pub(super) trips: Vec<Duration>,
     /// Why the server refuses writes now. `None` if it does not, or if that is not known.
     pub(super) no_writes: Option<String>,
-    /// For a node of a cluster: whether all clients use this one node, because the URL pins it or there is no other master.
+    /// For a node of a cluster: whether all clients use this one node, because the URL pins it or
+    /// there is no other master.
     pub(super) is_only_node: bool,
     /// Whether the server may have shards that the URL does not allow for.
     pub(super) may_hide_shards: bool,
-    /// The ACL rule that the user lacks to learn whether the server is a master. `None` if the library can learn that.
+    /// The ACL rule that the user lacks to learn whether the server is a master. `None` if the
+    /// library can learn that.
     pub(super) role_needs: Option<&'static str>,
     /// Each right, and whether the user has it.
     pub(super) rights: Vec<(Right, Permission)>,

@@ -7,8 +7,8 @@ use crate::routing::{SentinelReport, SentinelState};
 /// With this many sentinels, a majority is left when one of them fails.
 const MIN_SENTINELS: u64 = 3;
 
-/// Judges the reports on all sentinels of the URL: whether enough of them answer, and how long their certificates are
-/// valid.
+/// Judges the reports on all sentinels of the URL: whether enough of them answer, and how long
+/// their certificates are valid.
 pub(crate) fn judge(reports: &[SentinelReport]) -> Vec<Finding> {
     let certificates = reports.iter().filter_map(|one| certificate::judge(&one.name, one.validity));
     let problems = certificates.filter(|finding| finding.severity > Severity::Fine);
@@ -32,7 +32,8 @@ fn availability(reports: &[SentinelReport]) -> Finding {
     }
     if !bad.is_empty() {
         let found = format!("{found}; {}", list(&bad));
-        // Removing a sentinel that the others still count would leave the URL with too few for a majority.
+        // Removing a sentinel that the others still count would leave the URL with too few for a
+        // majority.
         let fix = if known.is_some_and(|known| known <= present as u64) {
             "start the missing sentinel, or remove it from the URL"
         } else {

@@ -6,8 +6,9 @@ use super::finding::Finding;
 use super::seen::{Map, ServerInfo, number, span, speaks_resp2};
 
 const MIB: u64 = 1024 * 1024;
-/// With RESP2, the server may close a holder's idle connection if its setting `timeout` is at most this many seconds. Health
-/// checks use the connection every 10 s by default. One second is added because the server checks `timeout` once a second.
+/// With RESP2, the server may close a holder's idle connection if its setting `timeout` is at most
+/// this many seconds. Health checks use the connection every 10 s by default. One second is added
+/// because the server checks `timeout` once a second.
 const CHECKED_EVERY: u64 = 11;
 
 pub(super) fn settings(seen: &ServerInfo, config: &Map) -> Vec<Finding> {
@@ -115,8 +116,8 @@ fn scripts(config: &Map) -> Option<Finding> {
     })
 }
 
-/// Judges the setting `timeout`, after which the server closes idle connections. It spares subscribers, but with RESP2 a member
-/// also has a connection that subscribes to nothing.
+/// Judges the setting `timeout`, after which the server closes idle connections. It spares
+/// subscribers, but with RESP2 a member also has a connection that subscribes to nothing.
 fn idle(config: &Map, is_resp2: bool) -> Option<Finding> {
     const NAME: &str = "timeout";
     let seconds = number(config, NAME)?;

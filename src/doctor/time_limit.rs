@@ -9,7 +9,8 @@ use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
 use crate::redis::server::BlockingConnection;
 
-/// The most parts into which a limit on silence is divided. Smaller ones would be too short to connect to a distant server.
+/// The most parts into which a limit on silence is divided. Smaller ones would be too short to
+/// connect to a distant server.
 const MOST_SHARES: u32 = 5;
 
 /// For the command: the time at which the doctor gives up. Clones share that time.
@@ -27,8 +28,8 @@ impl TimeLimit {
         Self { until: Arc::new(Mutex::new(until)), silence: None }
     }
 
-    /// Ends when no server has answered for this long. The doctor needs dozens of round trips, so no fixed time suits both a
-    /// distant server and a silent one.
+    /// Ends when no server has answered for this long. The doctor needs dozens of round trips, so
+    /// no fixed time suits both a distant server and a silent one.
     pub fn of_silence(silence: Duration) -> Self {
         Self { silence: Some(silence.min(MAX_SPAN)), ..Self::in_all(silence) }
     }
@@ -54,7 +55,8 @@ impl TimeLimit {
         }
     }
 
-    /// Runs `talk`. If only silence is limited, each answer moves the connection's deadline, and the last one moves this limit.
+    /// Runs `talk`. If only silence is limited, each answer moves the connection's deadline, and
+    /// the last one moves this limit.
     pub(super) fn talk<T>(
         &self,
         connection: &mut BlockingConnection,
@@ -79,7 +81,8 @@ impl TimeLimit {
     ) -> Result<T> {
         let first_end = self.until();
         client.converse(slot, self.left(), |connection| {
-            // A second attempt, as after a fall back to RESP2, is opened with the first one's deadline, which may have passed.
+            // A second attempt, as after a fall back to RESP2, is opened with the first one's
+            // deadline, which may have passed.
             if self.until() > first_end {
                 connection.set_deadline(self.until());
                 connection.has_to_connect_by(self.until());

@@ -15,16 +15,17 @@ use crate::redis::server::GARBLING_SETTING;
 const NAME: &str = "trial";
 
 impl Client {
-    /// For the command: acquires a lock with an unused name that begins with `name`, contends for it, and hands it over. The
-    /// finding is unclear if the trial could not be finished.
+    /// For the command: acquires a lock with an unused name that begins with `name`, contends for
+    /// it, and hands it over. The finding is unclear if the trial could not be finished.
     ///
-    /// This is no part of [`examine`](Self::examine), because it starts threads, and counts in the client's statistics.
+    /// This is no part of [`examine`](Self::examine), because it starts threads, and counts in the
+    /// client's statistics.
     #[doc(hidden)]
     pub fn try_a_lock(&self, name: Option<&str>, limit: &TimeLimit) -> Finding {
         let (client, unused) = (self.without_events(), unused_name(name.unwrap_or("portalock")));
         let (done, outcome) = Oneshot::with_sender();
-        // Run the trial on another thread. At a silent server an acquire can outlast its timeout, and the doctor has to end on
-        // time.
+        // Run the trial on another thread. At a silent server an acquire can outlast its timeout,
+        // and the doctor has to end on time.
         let own = limit.clone();
         let started =
             threads::spawn("portalock-trial", move || done.send(run(&client, &unused, &own)));
@@ -48,7 +49,8 @@ fn await_within<T>(outcome: &Oneshot<T>, limit: &TimeLimit) -> Option<T> {
     outcome.wait_for(Duration::ZERO)
 }
 
-/// Lets two lock objects compete for the lock. Both are without fencing, so the user needs no permission for any key.
+/// Lets two lock objects compete for the lock. Both are without fencing, so the user needs no
+/// permission for any key.
 fn run(client: &Client, name: &str, limit: &TimeLimit) -> Result<Finding> {
     let mut options = LockOptions::new();
     options.label("portalock doctor")?;
@@ -78,7 +80,8 @@ fn run(client: &Client, name: &str, limit: &TimeLimit) -> Result<Finding> {
         }
     });
     waiter.start_acquire(None, Wait::For(left()), Some(tell))?;
-    // These two round trips give the waiter time to join and ping, so that the release is a real hand-over.
+    // These two round trips give the waiter time to join and ping, so that the release is a real
+    // hand-over.
     holder.verify(left())?;
     holder.verify(left())?;
     holder.release()?;

@@ -1,4 +1,5 @@
-//! Asks whether sentinels watch a server. Each one subscribes to a channel at all servers that it watches.
+//! Asks whether sentinels watch a server. Each one subscribes to a channel at all servers that it
+//! watches.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -11,7 +12,8 @@ use crate::redis::server::BlockingConnection;
 use crate::routing::Target;
 
 const SUBJECT: &str = "master";
-/// How long the sentinels get to subscribe. A restart or a promotion of the server closes their connections for a moment.
+/// How long the sentinels get to subscribe. A restart or a promotion of the server closes their
+/// connections for a moment.
 const SUBSCRIBE_WITHIN: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
@@ -29,8 +31,9 @@ pub(super) fn count(
     })
 }
 
-/// A finding if the URL names sentinels, but they do not watch the server at the master's name or address. That name or address
-/// has then moved, while the sentinels and the earlier holders keep their connections to the old server.
+/// A finding if the URL names sentinels, but they do not watch the server at the master's name or
+/// address. That name or address has then moved, while the sentinels and the earlier holders keep
+/// their connections to the old server.
 pub(super) fn of_master(
     connection: &mut BlockingConnection,
     target: &Target,

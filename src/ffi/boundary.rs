@@ -10,8 +10,8 @@ use super::status::{PL_DEFAULT, PL_OK, PL_WAIT_FOREVER, pl_status};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
 
-/// Runs the body of a function that can fail. Turns its error, or its panic, into a status and an error
-/// object.
+/// Runs the body of a function that can fail. Turns its error, or its panic, into a status and an
+/// error object.
 pub(super) fn guard(error: *mut *mut pl_error, body: impl FnOnce() -> Result<()>) -> pl_status {
     let outcome = shield(None, || Some(body())).unwrap_or_else(|| Err(panicked()));
     match outcome {
@@ -69,7 +69,8 @@ pub(super) fn span(what: &str, ms: i64) -> Result<Duration> {
         .ok_or_else(|| invalid(format!("{what} of {ms} ms is not between 0 and a year")))
 }
 
-/// Reads the timeout of an acquire: milliseconds, 0 for one attempt, `PL_DEFAULT` or `PL_WAIT_FOREVER`.
+/// Reads the timeout of an acquire: milliseconds, 0 for one attempt, `PL_DEFAULT` or
+/// `PL_WAIT_FOREVER`.
 pub(super) fn wait(ms: i64) -> Result<Wait> {
     match ms {
         PL_DEFAULT => Ok(Wait::Default),
@@ -79,15 +80,15 @@ pub(super) fn wait(ms: i64) -> Result<Wait> {
     }
 }
 
-/// The context of a callback, and the function that frees it. Callbacks run on other threads; the contract of
-/// every callback says so.
+/// The context of a callback, and the function that frees it. Callbacks run on other threads; the
+/// contract of every callback says so.
 pub(super) struct Context {
     pointer: *mut c_void,
     drop: Option<extern "C" fn(*mut c_void)>,
 }
 
-// SAFETY: the library never reads through the pointer. The documentation tells the caller that callbacks run
-// on another thread.
+// SAFETY: the library never reads through the pointer. The documentation tells the caller that
+// callbacks run on another thread.
 unsafe impl Send for Context {}
 // SAFETY: as above.
 unsafe impl Sync for Context {}
@@ -98,9 +99,9 @@ impl Context {
         Self { pointer: context, drop }
     }
 
-    /// Calls one of the program's callbacks with the context, and tells a thread sanitizer that the callback is
-    /// synchronized with the program's other threads. The sanitizer would otherwise report the callback's data as a
-    /// race.
+    /// Calls one of the program's callbacks with the context, and tells a thread sanitizer that the
+    /// callback is synchronized with the program's other threads. The sanitizer would otherwise
+    /// report the callback's data as a race.
     pub(super) fn enter(&self, call: impl FnOnce(*mut c_void)) {
         sanitizer::observe();
         call(self.pointer);

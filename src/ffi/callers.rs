@@ -1,6 +1,6 @@
-//! Functions for bindings. C++, Go and Ruby let threads take turns at one lock object, so the library does not see
-//! those threads wait. With these functions a binding adds them to the statistics, and finds out which error to give a
-//! thread whose turn never came.
+//! Functions for bindings. C++, Go and Ruby let threads take turns at one lock object, so the
+//! library does not see those threads wait. With these functions a binding adds them to the
+//! statistics, and finds out which error to give a thread whose turn never came.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,8 @@ use crate::api::Lock;
 use crate::base::error::Status;
 use crate::base::options::MAX_SPAN;
 
-/// Calls `count` with the lock behind a handle. Does nothing if the lock was freed, or if a parent of this process made
-/// it.
+/// Calls `count` with the lock behind a handle. Does nothing if the lock was freed, or if a parent
+/// of this process made it.
 fn with_own(lock: *mut pl_lock, count: impl FnOnce(&Lock)) {
     complete(|| {
         if let Ok(handle) = get(lock.cast_const())

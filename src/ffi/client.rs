@@ -177,7 +177,8 @@ pub extern "C" fn pl_client_cancel(
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_client_free(client: *mut pl_client) {
     complete(|| {
-        // Only freeing the handle from `pl_client_new` ends the events. A cancellable handle merely shares them.
+        // Only freeing the handle from `pl_client_new` ends the events. A cancellable handle merely
+        // shares them.
         if let Some(client) = take(client)
             && !client.cancellation.is_possible()
         {

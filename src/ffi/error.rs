@@ -23,8 +23,8 @@ pub struct ErrorHandle {
 
 opaque!(pl_error, ErrorHandle, 1);
 
-/// Makes a C string. Leaves out NUL bytes, because they would end the string early. No message of this
-/// library has any.
+/// Makes a C string. Leaves out NUL bytes, because they would end the string early. No message of
+/// this library has any.
 pub(super) fn c_string(text: &str) -> CString {
     CString::new(text).or_else(|_| CString::new(text.replace('\0', ""))).unwrap_or_default()
 }

@@ -1,8 +1,8 @@
 //! Handles that C can misuse without harm.
 //!
-//! A handle points to a slot, and slots are never returned to the allocator. A freed slot is used again only
-//! after many others of its kind were freed. So the library detects a handle that was freed before, or that
-//! is of another kind, and refuses it.
+//! A handle points to a slot, and slots are never returned to the allocator. A freed slot is used
+//! again only after many others of its kind were freed. So the library detects a handle that was
+//! freed before, or that is of another kind, and refuses it.
 
 use std::collections::VecDeque;
 use std::mem::ManuallyDrop;
@@ -20,7 +20,8 @@ const QUARANTINE: usize = 1024;
 /// What a handle of any kind points to.
 #[repr(C)]
 pub struct Slot<O: Opaque> {
-    /// The kind of the handle. Must be the first field, because `slot_of` reads it before it knows the type.
+    /// The kind of the handle. Must be the first field, because `slot_of` reads it before it knows
+    /// the type.
     kind: u32,
     /// The fork generation of the process that made the handle.
     generation: AtomicU32,
@@ -28,8 +29,9 @@ pub struct Slot<O: Opaque> {
 }
 
 impl<O: Opaque> Slot<O> {
-    /// Returns whether a parent of this process made the handle. If another thread of the parent was using the handle
-    /// during the fork, the handle's lock stays locked in this process forever.
+    /// Returns whether a parent of this process made the handle. If another thread of the parent
+    /// was using the handle during the fork, the handle's lock stays locked in this process
+    /// forever.
     fn is_foreign(&self) -> bool {
         self.generation.load(Ordering::Acquire) != Generation::now().number()
     }
@@ -79,8 +81,8 @@ fn slot_of<O: Opaque>(handle: *const O) -> Result<&'static Slot<O>> {
     if handle.is_null() {
         return Err(invalid(format!("the {} is NULL", O::NAME)));
     }
-    // SAFETY: the caller promises a pointer that this library returned. Slots live forever, and every slot
-    // begins with its kind.
+    // SAFETY: the caller promises a pointer that this library returned. Slots live forever, and
+    // every slot begins with its kind.
     let kind = unsafe { handle.cast::<u32>().read() };
     if kind != O::KIND {
         return Err(invalid(format!("the argument is not a {}", O::NAME)));
@@ -93,13 +95,14 @@ fn stale<O: Opaque>() -> Error {
     invalid(format!("the {} was freed before", O::NAME))
 }
 
-/// Returns the value behind a handle. The value stays alive during the call, even if another thread frees the
-/// handle.
+/// Returns the value behind a handle. The value stays alive during the call, even if another thread
+/// frees the handle.
 pub(super) fn get<O: Opaque>(handle: *const O) -> Result<Arc<O::Inner>> {
     with(handle, Arc::clone)
 }
 
-/// Calls `look` with the value behind a handle. Freeing the handle waits for it, so `look` must be short.
+/// Calls `look` with the value behind a handle. Freeing the handle waits for it, so `look` must be
+/// short.
 pub(super) fn with<O: Opaque, R>(
     handle: *const O,
     look: impl FnOnce(&Arc<O::Inner>) -> R,
@@ -108,8 +111,9 @@ pub(super) fn with<O: Opaque, R>(
     inner.as_ref().map(look).ok_or_else(stale::<O>)
 }
 
-/// Calls `look` with a value behind a `RwLock`, such as options. In a forked child this fails instead of waiting: if a
-/// thread of the parent was changing the value during the fork, it stays locked for ever.
+/// Calls `look` with a value behind a `RwLock`, such as options. In a forked child this fails
+/// instead of waiting: if a thread of the parent was changing the value during the fork, it stays
+/// locked for ever.
 pub(super) fn read_locked<O: Opaque<Inner = RwLock<T>>, T, R>(
     handle: *const O,
     look: impl FnOnce(&T) -> R,
@@ -139,8 +143,9 @@ fn locked_for_ever<O: Opaque>() -> Error {
     Error::new(Status::Forked, text)
 }
 
-/// Frees a handle and returns its value; `None` if the handle is not valid. A value that a parent of this
-/// process made is leaked: its destructor could wait for a thread that does not exist in this process.
+/// Frees a handle and returns its value; `None` if the handle is not valid. A value that a parent
+/// of this process made is leaked: its destructor could wait for a thread that does not exist in
+/// this process.
 pub(super) fn take<O: Opaque>(handle: *mut O) -> Option<Arc<O::Inner>> {
     let slot = slot_of(handle.cast_const()).ok()?;
     if slot.is_foreign() {

@@ -84,9 +84,9 @@ impl HolderList {
         Self { entries, _strings: strings }
     }
 
-    /// Makes a list of at most one holder, for `pl_list_locks` and `pl_leader_watch_next`. If only a former holder's
-    /// period keeps the lock (`period_only`), these two do not report that holder as `away`, although the probe
-    /// functions do.
+    /// Makes a list of at most one holder, for `pl_list_locks` and `pl_leader_watch_next`. If only
+    /// a former holder's period keeps the lock (`period_only`), these two do not report that holder
+    /// as `away`, although the probe functions do.
     pub(super) fn of_one(mut holder: Option<Member>) -> Self {
         if let Some(Member { away, period: Some(period), .. }) = &mut holder {
             *away &= !period.is_alone;
@@ -103,7 +103,8 @@ fn entry(
         let Some(text) = text else {
             return std::ptr::null();
         };
-        // The returned pointer stays valid when `strings` grows, because each string has its own allocation.
+        // The returned pointer stays valid when `strings` grows, because each string has its own
+        // allocation.
         strings.push(c_string(text));
         strings.last().map_or(std::ptr::null(), |text| text.as_ptr())
     };

@@ -82,15 +82,17 @@ impl Handler {
 
     fn write_directly(self: Arc<Self>, record: &Record) {
         self.write(record.level(), &log_line(record));
-        // If the handler was replaced during the call, run its `drop` on the callback thread. The current thread may be
-        // the keep-alive thread, where a slow `drop` could cause the loss of locks.
+        // If the handler was replaced during the call, run its `drop` on the callback thread. The
+        // current thread may be the keep-alive thread, where a slow `drop` could cause the loss of
+        // locks.
         if let Some(replaced) = Arc::into_inner(self) {
             dispatch(Box::new(move || drop(replaced)));
         }
     }
 }
 
-/// A receiver of log lines, which is the handler or the queue, with the least urgent level that it wants.
+/// A receiver of log lines, which is the handler or the queue, with the least urgent level that it
+/// wants.
 struct Sink<T> {
     level: LevelFilter,
     taker: Arc<T>,
@@ -102,8 +104,8 @@ impl<T> Sink<T> {
     }
 }
 
-/// Where the lines go. A handler and the queue can be active together, so that a binding's queue does not displace the
-/// program's handler.
+/// Where the lines go. A handler and the queue can be active together, so that a binding's queue
+/// does not displace the program's handler.
 #[derive(Default)]
 struct Sinks {
     handler: Option<Sink<Handler>>,
@@ -113,8 +115,8 @@ struct Sinks {
 }
 
 impl Sinks {
-    /// Sets the level of the `log` crate to the most detailed one that a sink wants, so that other lines are not even
-    /// formatted.
+    /// Sets the level of the `log` crate to the most detailed one that a sink wants, so that other
+    /// lines are not even formatted.
     fn announce_level(&self) {
         let handler = self.handler.as_ref().map(|sink| sink.level);
         let queue = self.queue.as_ref().map(|sink| sink.level);
@@ -122,8 +124,8 @@ impl Sinks {
     }
 }
 
-/// Connects the `log` crate with the sinks. A forked child starts without any, because another thread
-/// of the parent may have held the mutex during the fork.
+/// Connects the `log` crate with the sinks. A forked child starts without any, because another
+/// thread of the parent may have held the mutex during the fork.
 struct Bridge {
     sinks: PerProcess<Mutex<Sinks>>,
 }

@@ -1,7 +1,7 @@
 //! The C interface: the Rust API with the types of C, and nothing more.
 //!
-//! Each file has one concept. `boundary` checks arguments and turns errors into statuses, `shield` stops
-//! panics, and `handle` has the pointers that C owns. Start with `lock`.
+//! Each file has one concept. `boundary` checks arguments and turns errors into statuses, `shield`
+//! stops panics, and `handle` has the pointers that C owns. Start with `lock`.
 //!
 //! The names are those of C. The doc comments become the header, so they address C programmers.
 #![allow(non_camel_case_types, unsafe_code)]

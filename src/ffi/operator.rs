@@ -44,7 +44,8 @@ pub struct LockList {
     is_truncated: bool,
 }
 
-/// Owns what the pointers of an entry lead to: the lock's name, the name of its semaphore, and its first holder.
+/// Owns what the pointers of an entry lead to: the lock's name, the name of its semaphore, and its
+/// first holder.
 type Targets = (CString, Option<CString>, HolderList);
 
 // SAFETY: the pointers lead to the list's own allocations, which never change.

@@ -139,8 +139,8 @@ fn entries<'a>(
     for at in 0..count {
         let (name, mode) = entry(at)?;
         all.push((name, mode));
-        // `lock_set` will refuse this name as too long. Stop here, because the remaining names may be huge too, and
-        // take long to read.
+        // `lock_set` will refuse this name as too long. Stop here, because the remaining names may
+        // be huge too, and take long to read.
         if name.len() > MAX_NAME_BYTES {
             break;
         }

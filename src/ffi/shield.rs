@@ -19,8 +19,8 @@ pub(super) fn complete(body: impl FnOnce()) {
     shield((), body);
 }
 
-/// While this value lives, `pthread_cancel` does not end the thread. A cancellation would unwind the stack through Rust
-/// functions, which aborts the process.
+/// While this value lives, `pthread_cancel` does not end the thread. A cancellation would unwind
+/// the stack through Rust functions, which aborts the process.
 struct Uncancelled {
     before: c_int,
 }

@@ -1,4 +1,5 @@
-//! What one ping shows of one ordinary lock: who has answered, who has only an entry on the server, and how many are silent.
+//! What one ping shows of one ordinary lock: who has answered, who has only an entry on the server,
+//! and how many are silent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -18,9 +19,9 @@ pub(super) struct Statement {
 }
 
 impl Statement {
-    /// Reads a pong. `number` tells apart the pongs of old portalocker clients, which have no id. A member can answer "held"
-    /// while its program still waits, as the first waiter of a semaphore does, which holds only the gate. Such a member counts
-    /// as waiting.
+    /// Reads a pong. `number` tells apart the pongs of old portalocker clients, which have no id. A
+    /// member can answer "held" while its program still waits, as the first waiter of a semaphore
+    /// does, which holds only the gate. Such a member counts as waiting.
     pub(super) fn read(payload: Vec<u8>, number: u32) -> Self {
         let mut pong = wire::read_pong(&payload, number);
         if let Standing::Queue { state: state @ State::Held, .. } = &mut pong.record.standing
@@ -57,7 +58,8 @@ impl Statement {
 struct Entry {
     statement: Statement,
     expiry_ms: u64,
-    /// Whether the entry's time is over. An expired reservation is still listed while a period keeps their common key alive.
+    /// Whether the entry's time is over. An expired reservation is still listed while a period
+    /// keeps their common key alive.
     has_expired: bool,
 }
 
@@ -80,9 +82,11 @@ pub(super) struct Answers {
     pub(super) pongs: Vec<Statement>,
     pub(super) channel: Turnout,
     pub(super) line: Turnout,
-    /// When the server's last reply to this ping arrived. By then the server had certainly delivered the ping to the members.
+    /// When the server's last reply to this ping arrived. By then the server had certainly
+    /// delivered the ping to the members.
     pub(super) delivered_at: Option<Instant>,
-    /// The ids of those connections that the caller asked about and that were not on the lock channel at the ping.
+    /// The ids of those connections that the caller asked about and that were not on the lock
+    /// channel at the ping.
     pub(super) absent: Vec<u128>,
     /// Whether a message of the observer itself has come back, if it has sent one with the ping.
     pub(super) is_echoed: bool,
@@ -92,7 +96,8 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// Adds the reservations and periods that the server has listed. `unix_time` is when the list arrived.
+    /// Adds the reservations and periods that the server has listed. `unix_time` is when the list
+    /// arrived.
     pub(super) fn add_entries(
         &mut self,
         list: std::result::Result<Vec<ListedEntry>, Box<Error>>,
@@ -111,13 +116,14 @@ impl Answers {
         }
     }
 
-    /// Keeps only the entries that `is_left` selects, after the caller has removed the others from the server.
+    /// Keeps only the entries that `is_left` selects, after the caller has removed the others from
+    /// the server.
     pub(super) fn retain_entries(&mut self, is_left: impl Fn(&Statement) -> bool) {
         self.entries.retain(|entry| is_left(&entry.statement));
     }
 
-    /// Whether the server's own replies for this ping are complete: the count of its receivers, and the list of the lock's
-    /// entries. Pongs may still be missing.
+    /// Whether the server's own replies for this ping are complete: the count of its receivers, and
+    /// the list of the lock's entries. Pongs may still be missing.
     pub(super) fn is_delivered(&self) -> bool {
         self.delivered_at.is_some()
     }
@@ -132,8 +138,8 @@ impl Answers {
         self.channel.missing() + self.line.missing()
     }
 
-    /// How many clients are silent for an unknown reason. One is subtracted for each holder that is away, because the server
-    /// may still count that holder's old connection.
+    /// How many clients are silent for an unknown reason. One is subtracted for each holder that is
+    /// away, because the server may still count that holder's old connection.
     pub(super) fn unknown(&self) -> u64 {
         self.channel.missing().saturating_sub(self.away().len() as u64) + self.line.missing()
     }
@@ -153,7 +159,8 @@ impl Answers {
         if self.holders().next().is_some() { Ok(()) } else { self.check_entries() }
     }
 
-    /// Whether this connection is silent: as far as is known it has got the ping, and it has not answered.
+    /// Whether this connection is silent: as far as is known it has got the ping, and it has not
+    /// answered.
     pub(super) fn misses(&self, suspect: &Suspect) -> bool {
         let is_its = |Statement { pong, .. }: &Statement| match (suspect.known_by, &pong.record.id)
         {
@@ -182,16 +189,18 @@ impl Answers {
         self.entries().filter(|entry| entry.is_period()).map(Statement::holder)
     }
 
-    /// The holders that have an entry, and have not answered. Readers on a shared connection count once.
+    /// The holders that have an entry, and have not answered. Readers on a shared connection count
+    /// once.
     pub(super) fn away(&self) -> Vec<&Statement> {
         if self.entries.is_empty() {
             return Vec::new();
         }
         let states: BTreeMap<_, _> = self.pongs.iter().map(|one| (one.id(), one.state())).collect();
         let is_away = |entry: &&Statement| match states.get(entry.id()) {
-            // A member with the entry's id has answered, so normally the entry's holder is not away. The exception is a period
-            // whose id answers as a waiter. On a shared connection, the next lock object with this name can reuse the id, so that
-            // answer does not show that the period's holder is still there.
+            // A member with the entry's id has answered, so normally the entry's holder is not
+            // away. The exception is a period whose id answers as a waiter. On a shared connection,
+            // the next lock object with this name can reuse the id, so that answer does not show
+            // that the period's holder is still there.
             Some(state) => *state == State::Waiting && entry.is_period(),
             None => true,
         };
@@ -211,7 +220,8 @@ impl Answers {
     pub(super) fn members(&self) -> Vec<Member> {
         let (mut line, mut channel): (Vec<_>, Vec<_>) =
             self.pongs.iter().partition(|one| one.pong.in_line);
-        // A waiter that went into the line meanwhile has answered twice. Keep its answer from the line.
+        // A waiter that went into the line meanwhile has answered twice. Keep its answer from the
+        // line.
         let in_line: BTreeSet<_> = line.iter().map(|waiter| waiter.id()).collect();
         channel.retain(|member| !member.waits() || !in_line.contains(member.id()));
         channel.sort_by_cached_key(|member| (member.waits(), member.id().to_string()));
@@ -235,9 +245,10 @@ impl Answers {
     }
 }
 
-/// Merges the waiters in the line with the members of the lock channel, in the order in which they will get the lock. Members get
-/// it in the order of their ids. A waiter from the line comes after all members with a lower ticket, because only the last of
-/// those calls it to a seat. Among the members after that one, it comes before the first waiter with a higher id.
+/// Merges the waiters in the line with the members of the lock channel, in the order in which they
+/// will get the lock. Members get it in the order of their ids. A waiter from the line comes after
+/// all members with a lower ticket, because only the last of those calls it to a seat. Among the
+/// members after that one, it comes before the first waiter with a higher id.
 fn in_order<'a>(members: Vec<&'a Statement>, line: Vec<&'a Statement>) -> Vec<&'a Statement> {
     // For each member, the lowest ticket among it and the members after it.
     let mut callers = vec![None; members.len()];

@@ -14,22 +14,24 @@ use crate::protocol::{Name, Names};
 use crate::redis::resp::{Answer, Commands, Frame, Lacks, Reason, Reply, rule};
 use crate::redis::server::BlockingConnection;
 
-/// The most locks whose commands are sent in one batch, before any reply is read. A larger batch would fill the socket buffers
-/// of client and server. All locks of one semaphore fit into one batch.
+/// The most locks whose commands are sent in one batch, before any reply is read. A larger batch
+/// would fill the socket buffers of client and server. All locks of one semaphore fit into one
+/// batch.
 pub(super) const AT_ONCE: usize = 260;
-/// How many pings may be unanswered before the next ones wait. Otherwise a client that holds many locks would fall behind with
-/// its pongs.
+/// How many pings may be unanswered before the next ones wait. Otherwise a client that holds many
+/// locks would fall behind with its pongs.
 const UNANSWERED: usize = 1_000;
 
-/// Asks a server about locks without joining them. While it waits for any reply, it also records the answers to its open pings.
+/// Asks a server about locks without joining them. While it waits for any reply, it also records
+/// the answers to its open pings.
 pub(crate) struct Observer<'a> {
     pub(super) server: &'a mut dyn Conversation,
     pub(super) pings: Pings,
 }
 
 impl Client {
-    /// Calls `ask` with an observer at the master of a lock. The connection stays open for the next call, so `ask` has to close
-    /// its pings before it returns `Ok`.
+    /// Calls `ask` with an observer at the master of a lock. The connection stays open for the next
+    /// call, so `ask` has to close its pings before it returns `Ok`.
     pub(super) fn observe<T>(
         &self,
         names: &Names,
@@ -43,7 +45,8 @@ impl Client {
         self.converse_via(via, names.slot(), timeout, talk)
     }
 
-    /// Like [`observe`](Self::observe), on a connection that ends with the call. The call cannot be cancelled.
+    /// Like [`observe`](Self::observe), on a connection that ends with the call. The call cannot be
+    /// cancelled.
     pub(super) fn observe_once<T>(
         &self,
         names: &Names,
@@ -63,7 +66,8 @@ impl<'a> Observer<'a> {
         Self { server, pings: Pings::new(id) }
     }
 
-    /// Makes an observer for one name. Its questions fail at a server that may not grant that lock, such as a replica.
+    /// Makes an observer for one name. Its questions fail at a server that may not grant that lock,
+    /// such as a replica.
     pub(crate) fn of(server: &'a mut dyn Conversation, names: &Names, id: u128) -> Self {
         server.observe(names);
         Self::new(server, id)
@@ -97,13 +101,14 @@ impl<'a> Observer<'a> {
         self.server.send(commands);
     }
 
-    /// Waits for the reply to `ask_existing`: how many of the keys exist. `None` if the user may not run `EXISTS`.
+    /// Waits for the reply to `ask_existing`: how many of the keys exist. `None` if the user may
+    /// not run `EXISTS`.
     pub(super) fn existing(&mut self) -> Result<Option<usize>> {
         Ok(if_allowed(self.reply()?)?.and_then(|count| count.text()?.parse().ok()))
     }
 
-    /// Asks which of these channels have subscribers. [`followed`](Self::followed) returns the reply. In a cluster they have
-    /// to be in the hash slot of `names`.
+    /// Asks which of these channels have subscribers. [`followed`](Self::followed) returns the
+    /// reply. In a cluster they have to be in the hash slot of `names`.
     pub(super) fn ask_followed(&mut self, names: &Names, channels: &[Name<'_>]) {
         self.send(names, |commands| commands.which(channels));
     }
@@ -161,8 +166,9 @@ impl<'a> Observer<'a> {
         Ok(Some(self.with_pings(|pings| pings.read(frame, now, unix_time))))
     }
 
-    /// Waits for the next frame. While the server owes replies to a ping, this waits until the deadline, and then fails. If
-    /// only pongs are missing, it waits until `until`, and returns `None`.
+    /// Waits for the next frame. While the server owes replies to a ping, this waits until the
+    /// deadline, and then fails. If only pongs are missing, it waits until `until`, and returns
+    /// `None`.
     pub(super) fn next_of_pings(&mut self, until: Instant) -> Result<Option<Heard>> {
         if self.pings.awaits_server() { self.next().map(Some) } else { self.next_until(until) }
     }
@@ -184,8 +190,9 @@ impl<'a> Observer<'a> {
         self.with_pings(|pings| pings.close(ping))
     }
 
-    /// Pings each lock, and waits until all clients have answered, or until no answer has come for the time `patience`. For
-    /// each batch of pings, the server gets as much time as was left at the call.
+    /// Pings each lock, and waits until all clients have answered, or until no answer has come for
+    /// the time `patience`. For each batch of pings, the server gets as much time as was left at
+    /// the call.
     pub(super) fn ping_all(
         &mut self,
         locks: &[(&Names, Reach)],
@@ -210,15 +217,16 @@ impl<'a> Observer<'a> {
                         && let Some(at) = open.remove(&ping)
                     {
                         all[at] = self.close(ping);
-                        // Answers are coming again, so shrink `window`, the limit on open pings, if it was enlarged below.
-                        // Otherwise a member that was only slow would be flooded with pings.
+                        // Answers are coming again, so shrink `window`, the limit on open pings, if
+                        // it was enlarged below. Otherwise a member that was only slow would be
+                        // flooded with pings.
                         window = window.min(open.len() + UNANSWERED);
                     }
                 }
                 Some(_) => {}
                 None if unsent.len() == 0 => break,
-                // No answer has come in time. Pings to stalled members stay open, so the remaining locks would never be pinged.
-                // Raise the limit on open pings.
+                // No answer has come in time. Pings to stalled members stay open, so the remaining
+                // locks would never be pinged. Raise the limit on open pings.
                 None => window *= 2,
             }
         }

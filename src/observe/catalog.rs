@@ -8,23 +8,25 @@ use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{HolderId, Mode, Names, client_list};
 use crate::redis::resp::{Reason, Reply, failure};
 
-/// A pattern that matches three helper channels of every lock: those for its line, its readers and its writers. Their names end
-/// in the numbers 1 to 3, written with 32 hex digits.
+/// A pattern that matches three helper channels of every lock: those for its line, its readers and
+/// its writers. Their names end in the numbers 1 to 3, written with 32 hex digits.
 const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
 
-/// The search for keys ends after this many steps of 10,000 keys, so that a large database costs little.
+/// The search for keys ends after this many steps of 10,000 keys, so that a large database costs
+/// little.
 const SCANS: usize = 10;
 
 /// The locks of one server.
 pub(super) struct Catalog {
     pub(super) channels: BTreeSet<String>,
-    /// Whether the search for keys was cut short. Locks that have an entry or a pause, but no member, can then be missing.
+    /// Whether the search for keys was cut short. Locks that have an entry or a pause, but no
+    /// member, can then be missing.
     pub(super) is_truncated: bool,
 }
 
-/// Finds the locks in three ways. Members of this library subscribe to a helper channel of their lock. Members of portalocker
-/// have the lock's name in their connection's name. A holder that is away has only a key. `exact` is the only name that the
-/// caller wants, if there is one.
+/// Finds the locks in three ways. Members of this library subscribe to a helper channel of their
+/// lock. Members of portalocker have the lock's name in their connection's name. A holder that is
+/// away has only a key. `exact` is the only name that the caller wants, if there is one.
 pub(super) fn lock_channels(
     observer: &mut Observer,
     in_cluster: bool,
@@ -51,8 +53,9 @@ pub(super) fn subscribed_channels(
     } else {
         ("CHANNELS", "+pubsub|channels")
     };
-    // The server stalls while it lists channels, so keep the list short. Ask only for the channels of lines, readers and writers,
-    // of which a lock has at most three. The caller then matches the lock names against the user's pattern.
+    // The server stalls while it lists channels, so keep the list short. Ask only for the channels
+    // of lines, readers and writers, of which a lock has at most three. The caller then matches the
+    // lock names against the user's pattern.
     observer.ask(&["PUBSUB", command, BESIDE_LOCKS]);
     // Members of portalocker have no sharded channels, so they are no members in a cluster.
     if !in_cluster {
@@ -76,14 +79,14 @@ pub(super) fn subscribed_channels(
     Ok(own.chain(foreign).map(str::to_owned).collect())
 }
 
-/// Checks directly whether the keys of one name exist, and those of all inner locks that it can have. This completes a search
-/// that was cut short.
+/// Checks directly whether the keys of one name exist, and those of all inner locks that it can
+/// have. This completes a search that was cut short.
 fn look_up(observer: &mut Observer, plain: &Names, catalog: &mut Catalog) -> Result<()> {
     let inner = (0..MAX_PERMITS).map(Role::Slot).chain(Shape::all_with_size().map(Role::Size));
     let locks =
         Vec::from_iter(inner.chain([Role::Plain]).filter_map(|role| role.under(plain).ok()));
-    // Send one `EXISTS` for each key. With a URL for a single node of a cluster, a lock's keys are in different hash slots, and
-    // the node would refuse them in one command.
+    // Send one `EXISTS` for each key. With a URL for a single node of a cluster, a lock's keys are
+    // in different hash slots, and the node would refuse them in one command.
     let keys = locks.iter().flat_map(|names| {
         let [writer, readers] =
             [Mode::Exclusive, Mode::Shared].map(|mode| names.reservation_key(mode));
@@ -111,7 +114,8 @@ fn channel_of_member(name: &str) -> Option<&str> {
     with_id.map(|(channel, _)| channel).or_else(|| name.strip_suffix("-lock"))
 }
 
-/// The channels of the locks that have a reservation or a pause. Empty for a user who may not run `SCAN`.
+/// The channels of the locks that have a reservation or a pause. Empty for a user who may not run
+/// `SCAN`.
 fn reserved_channels(observer: &mut Observer) -> Result<Catalog> {
     let channel_of = |key: &str| {
         let stem = key.strip_suffix("-shared").unwrap_or(key).strip_suffix("lock-hold")?;

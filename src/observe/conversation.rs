@@ -8,8 +8,8 @@ use crate::protocol::Names;
 use crate::redis::resp::{Commands, Frame};
 use crate::redis::server::BlockingConnection;
 
-/// The connection and the clocks that an observer uses: a [`BlockingConnection`], or its counterpart in the simulator.
-/// `BlockingConnection` documents the methods.
+/// The connection and the clocks that an observer uses: a [`BlockingConnection`], or its
+/// counterpart in the simulator. `BlockingConnection` documents the methods.
 pub(crate) trait Conversation {
     fn now(&self) -> Instant;
     /// The time since the Unix epoch, to compare with the expiry of entries.

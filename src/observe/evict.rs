@@ -1,5 +1,5 @@
-//! `Client::evict`: ends the holds of a lock, the periods that its holders have at related locks of a semaphore, and stored
-//! pauses.
+//! `Client::evict`: ends the holds of a lock, the periods that its holders have at related locks of
+//! a semaphore, and stored pauses.
 
 use std::time::Duration;
 
@@ -19,23 +19,27 @@ use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names};
 
 impl Client {
-    /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason `Evicted`, and has its grace
-    /// before the next grant. Its other locks stay. `Ok` means that no hold from before the call is left, and no period of
-    /// [`hold_at_least`](crate::LockOptions::hold_at_least). To evict all holders of a semaphore and end the periods of its
-    /// slots, pass its name with the number of permits, such as `gpu-permits-4`.
+    /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason
+    /// `Evicted`, and has its grace before the next grant. Its other locks stay. `Ok` means that no
+    /// hold from before the call is left, and no period of
+    /// [`hold_at_least`](crate::LockOptions::hold_at_least). To evict all holders of a semaphore
+    /// and end the periods of its slots, pass its name with the number of permits, such as
+    /// `gpu-permits-4`.
     ///
-    /// The call then ends a [stored pause](crate::Pause::is_stored), although the holder that the pause protects may still run.
-    /// If `name` is a semaphore without holders, it ends the stored pauses of all its inner locks. The ordinary pause of a new
-    /// master stays.
+    /// The call then ends a [stored pause](crate::Pause::is_stored), although the holder that the
+    /// pause protects may still run. If `name` is a semaphore without holders, it ends the stored
+    /// pauses of all its inner locks. The ordinary pause of a new master stays.
     ///
-    /// The call takes longer than `timeout` in two cases. Members that do not answer are [reaped](Self::reap_silent).
-    /// A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
+    /// The call takes longer than `timeout` in two cases. Members that do not answer are
+    /// [reaped](Self::reap_silent). A holder that cannot log in any more is disconnected, and the
+    /// call keeps others out while it stops.
     ///
     /// # Errors
     /// * `Invalid`: the name is that of a semaphore with holders. The message names its slots.
     /// * `Denied`: the user may not list or end connections. No hold has ended.
     /// * `Unsupported`: a holder is portalocker, which cannot be told.
-    /// * `Unclear`: a holder has not confirmed its eviction within `timeout`, a holder is away, or silent members stay.
+    /// * `Unclear`: a holder has not confirmed its eviction within `timeout`, a holder is away, or
+    ///   silent members stay.
     /// * Any other status says why the server cannot be used.
     pub fn evict(&self, name: &str, timeout: Duration) -> Result<Evicted> {
         let (names, timeout) = (self.names_of(name)?, timeout.min(MAX_SPAN));
@@ -56,8 +60,8 @@ impl Client {
         Ok(evicted)
     }
 
-    /// Finds out what has to be ended. The name can be that of an ordinary lock, of a semaphore, or of one of a semaphore's
-    /// inner locks.
+    /// Finds out what has to be ended. The name can be that of an ordinary lock, of a semaphore, or
+    /// of one of a semaphore's inner locks.
     fn plan_eviction(&self, observer: &mut Observer, names: &Names) -> Result<Plan> {
         let Found { shape, sizes, pause_keys } = observer.find(names)?;
         let mut plan = Plan {
@@ -80,10 +84,11 @@ impl Client {
                 let inner = inner_locks(&whole, Some(shape)).into_iter().map(|(_, names)| names);
                 let plain = shape.holds_plain_with(0).then(|| whole.clone());
                 plan.pauses = observer.pauses_of(inner.chain(plain).collect())?;
-                // The name is that of a semaphore's size lock, which all holders of a permit hold as readers. During a new
-                // master's pause, these readers may all still be waiting for a permit, and waiters must not be evicted. So evict
-                // then only if a slot may be held, or if the lock has a writer: that shows an ordinary lock that is just named
-                // like a size lock.
+                // The name is that of a semaphore's size lock, which all holders of a permit hold
+                // as readers. During a new master's pause, these readers may all still be waiting
+                // for a permit, and waiters must not be evicted. So evict then only if a slot may
+                // be held, or if the lock has a writer: that shows an ordinary lock that is just
+                // named like a size lock.
                 let is_writer = |one: &Member| one.holder.mode == Some(Mode::Exclusive);
                 plan.may_be_held = plan.pauses.longest().is_none()
                     || observer.glance(&whole, shape)?.may_hold_slot
@@ -93,8 +98,8 @@ impl Client {
         Ok(plan)
     }
 
-    /// The error for evicting a semaphore by its own name, with the names to use instead. The lock with that name is only the
-    /// gate, at which waiters queue.
+    /// The error for evicting a semaphore by its own name, with the names to use instead. The lock
+    /// with that name is only the gate, at which waiters queue.
     fn name_slots(&self, plain: &Names, shape: Shape, sizes: &[Shape]) -> Error {
         let quoted = |role: Role| format!("{:?}", self.pool.name_in(&role.channel_under(plain)));
         let (first, last) = (quoted(Role::Slot(0)), quoted(Role::Slot(shape.slots() - 1)));
@@ -116,19 +121,22 @@ impl Client {
 
 /// What an eviction has to end.
 struct Plan {
-    /// Whether the named lock may have a holder or a period. If not, only the stored pauses are ended.
+    /// Whether the named lock may have a holder or a period. If not, only the stored pauses are
+    /// ended.
     may_be_held: bool,
     companions: Vec<Companion>,
     pauses: Pauses,
 }
 
-/// Another lock that the evicted holders may hold, such as a slot of their semaphore. They release it themselves, but a period
-/// outlasts a release. So the eviction has to end their period at this lock too, or the lock would stay taken.
+/// Another lock that the evicted holders may hold, such as a slot of their semaphore. They release
+/// it themselves, but a period outlasts a release. So the eviction has to end their period at this
+/// lock too, or the lock would stay taken.
 struct Companion {
     names: Names,
-    /// Whether to end this lock's period whoever has begun it, and not only if that was one of the evicted holders. This is set
-    /// for a semaphore's slots when the eviction is aimed at its size lock, and so at all holders. They hold the size lock as
-    /// readers, and readers share one period, so the size lock does not name every holder that has left a period at a slot.
+    /// Whether to end this lock's period whoever has begun it, and not only if that was one of the
+    /// evicted holders. This is set for a semaphore's slots when the eviction is aimed at its size
+    /// lock, and so at all holders. They hold the size lock as readers, and readers share one
+    /// period, so the size lock does not name every holder that has left a period at a slot.
     is_for_all: bool,
 }
 
@@ -154,7 +162,8 @@ impl Observer<'_> {
         companions: &[Companion],
         timeout: Duration,
     ) -> Result<Evicted> {
-        // Read the periods before the eviction. Periods that begin later belong to the next holders, and have to stay.
+        // Read the periods before the eviction. Periods that begin later belong to the next
+        // holders, and have to stay.
         let locks = [names].into_iter().chain(companions.iter().map(|one| &one.names));
         let counts = Vec::from_iter(locks.map(|names| (names, Reach::Server)));
         let before = self.ping_all(&counts, Duration::ZERO)?;
@@ -162,8 +171,9 @@ impl Observer<'_> {
         let mut outcome = Eviction::begin(self, names, timeout).run(|_| true);
         let named = match &outcome {
             Ok(evicted) => evicted.holders.clone(),
-            // The eviction is incomplete, but has ended the periods of the named lock. End the same holders' periods at their
-            // other locks too. A later call could not find these holders, because their periods at the named lock are gone.
+            // The eviction is incomplete, but has ended the periods of the named lock. End the same
+            // holders' periods at their other locks too. A later call could not find these holders,
+            // because their periods at the named lock are gone.
             Err(error) if error.status() == Status::Unclear => before[0].period_holders().collect(),
             Err(_) => return outcome,
         };
@@ -174,14 +184,15 @@ impl Observer<'_> {
             else {
                 continue;
             };
-            // End the period only if it is still the same one. It may have run out while silent members were reaped, and the
-            // next holder may have begun another.
+            // End the period only if it is still the same one. It may have run out while silent
+            // members were reaped, and the next holder may have begun another.
             let lasts = |now: &Answers| {
                 now.period_holders()
                     .any(|one| (&one.id, one.since_ms) == (&holder.id, holder.since_ms))
             };
-            // The holder also has a period at this related lock of the semaphore, so evict it there too. Removing the period from
-            // the server is not enough: the former holder stays subscribed to the lock channel until the period ends.
+            // The holder also has a period at this related lock of the semaphore, so evict it there
+            // too. Removing the period from the server is not enough: the former holder stays
+            // subscribed to the lock channel until the period ends.
             self.allow(timeout);
             let Evicted { holders, reaped, .. } =
                 match Eviction::begin(self, &companion.names, timeout).run(lasts) {

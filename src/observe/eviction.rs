@@ -1,4 +1,5 @@
-//! The operator's side of the eviction of one ordinary lock. `docs/internals/protocol.md` has the messages.
+//! The operator's side of the eviction of one ordinary lock. `docs/internals/protocol.md` has the
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -19,13 +20,15 @@ use crate::redis::resp::{Answer, Commands, Frame, Reply, rule};
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// The time between two checks for holders that have left.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// The least time between two `CLIENT LIST`s. The rate limit allows only two in the first second, so the second must not come
-/// before the witnesses have had time to connect.
+/// The least time between two `CLIENT LIST`s. The rate limit allows only two in the first second,
+/// so the second must not come before the witnesses have had time to connect.
 const RELIST_AFTER: Duration = Duration::from_millis(200);
-/// A holder that has opened no witness is asked again after this time. It may have got a new password by then.
+/// A holder that has opened no witness is asked again after this time. It may have got a new
+/// password by then.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// How long an eviction waits for a holder to open its witness. After that, it ends the holder's own connection instead, unless
-/// that connection is shared or the holder has a reservation. `disconnect` has the details.
+/// How long an eviction waits for a holder to open its witness. After that, it ends the holder's
+/// own connection instead, unless that connection is shared or the holder has a reservation.
+/// `disconnect` has the details.
 const NO_WITNESS: Duration = Duration::from_secs(3);
 
 /// The result of [`evict`](crate::Client::evict).
@@ -48,8 +51,8 @@ pub(super) struct Eviction<'a, 'b> {
     names: &'a Names,
     timeout: Duration,
     begun: Instant,
-    /// The number of the first ping. Its pongs are accepted until the eviction ends, because every member that answers it as a
-    /// holder has to be evicted, however late it answers.
+    /// The number of the first ping. Its pongs are accepted until the eviction ends, because every
+    /// member that answers it as a holder has to be evicted, however late it answers.
     first: u32,
     /// The connections of the holders that were asked, by their ids.
     asked: BTreeSet<u128>,
@@ -59,7 +62,8 @@ pub(super) struct Eviction<'a, 'b> {
     lists: ListLimit<Instant>,
 }
 
-/// A holder that was asked to leave, and has not sent its receipt, the message that confirms the eviction.
+/// A holder that was asked to leave, and has not sent its receipt, the message that confirms the
+/// eviction.
 struct Pending {
     holder: Holder,
     is_shared: bool,
@@ -73,9 +77,10 @@ impl Pending {
         self.witnessed_at.is_some()
     }
 
-    /// Whether to ask the holder to open a witness. If the holder does not confirm the eviction after its witness was killed, it
-    /// is asked again: it may have closed the witness itself at that moment, and so not have noticed the kill. A holder on a
-    /// shared connection is not asked again, because the request could end a later hold on that connection.
+    /// Whether to ask the holder to open a witness. If the holder does not confirm the eviction
+    /// after its witness was killed, it is asked again: it may have closed the witness itself at
+    /// that moment, and so not have noticed the kill. A holder on a shared connection is not asked
+    /// again, because the request could end a later hold on that connection.
     fn owes_a_witness(&self, now: Instant) -> bool {
         self.witnessed_at.is_none_or(|at| at + ASK_EVERY <= now && !self.is_shared)
     }
@@ -133,14 +138,15 @@ impl<'a, 'b> Eviction<'a, 'b> {
             commands.end_period(self.names, mode);
             self.observer.server.send(commands);
             self.answer(rule::END_PERIOD).map_err(|error| {
-                // Add the missing ACL rule, because the server's error for a command inside a script does not say which it is.
+                // Add the missing ACL rule, because the server's error for a command inside a
+                // script does not say which it is.
                 let text =
                     format!("a period remains: {error} (removing it needs {})", rule::END_PERIOD);
                 Error::new(error.status(), text)
             })?;
-            // Update our copy of the entries, from the first ping: the period is gone. It may have been all that kept the
-            // server's key alive. If the key is gone too, also forget the expired reservations that were in it, or their holders
-            // would still count as away.
+            // Update our copy of the entries, from the first ping: the period is gone. It may have
+            // been all that kept the server's key alive. If the key is gone too, also forget the
+            // expired reservations that were in it, or their holders would still count as away.
             let key = self.names.reservation_key(mode).to_string();
             let is_left = self.ask(&["EXISTS", &key], "+exists")? != Reply::Number(0);
             self.observer.pings.retain_entries(self.first, |entry| {
@@ -155,8 +161,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.observer.pings.answers(self.first)
     }
 
-    /// Whether an exclusive holder was evicted. Then there was no other hold, so silent members and holders that are away do
-    /// not matter.
+    /// Whether an exclusive holder was evicted. Then there was no other hold, so silent members and
+    /// holders that are away do not matter.
     fn has_ended_a_writer(&self) -> bool {
         self.evicted.holders.iter().any(|holder| holder.mode == Some(Mode::Exclusive))
     }
@@ -173,8 +179,9 @@ impl<'a, 'b> Eviction<'a, 'b> {
         {
             return Ok(true);
         }
-        // The holders that were away have had all their time to return, so those that did will answer a new ping. Look at the
-        // entries on the server too, because a holder may have returned and lost its connection again.
+        // The holders that were away have had all their time to return, so those that did will
+        // answer a new ping. Look at the entries on the server too, because a holder may have
+        // returned and lost its connection again.
         let Some(ping) = self.hear_everybody()? else { return Ok(true) };
         let latest = self.observer.pings.answers(ping);
         latest.check_entries()?;
@@ -189,8 +196,9 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.evicted.holders.iter().any(|one| one.id == holder.id)
     }
 
-    /// Pings until all members answer, and returns the number of that ping; `None` if the time runs out. Members answer pings
-    /// in order, so after that no late answer to the eviction's first ping can come.
+    /// Pings until all members answer, and returns the number of that ping; `None` if the time runs
+    /// out. Members answer pings in order, so after that no late answer to the eviction's first
+    /// ping can come.
     fn hear_everybody(&mut self) -> Result<Option<u32>> {
         self.extend(Duration::ZERO);
         let mut patience = ANSWER_WITHIN.min(self.timeout / 4);
@@ -204,7 +212,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(None)
     }
 
-    /// Returns whether all members have answered a ping. Gives up if none has for the time `patience`.
+    /// Returns whether all members have answered a ping. Gives up if none has for the time
+    /// `patience`.
     fn listen(&mut self, ping: u32, patience: Duration) -> Result<bool> {
         let mut until = self.observer.now() + patience;
         while !self.observer.pings.answers(ping).is_complete() {
@@ -219,7 +228,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(true)
     }
 
-    /// Ends the holds of all that have answered the first ping, also of those that answer meanwhile.
+    /// Ends the holds of all that have answered the first ping, also of those that answer
+    /// meanwhile.
     fn tell_holders(&mut self) -> Result<()> {
         while self.note_holders()? {
             self.await_receipts().map_err(|error| match error.status() {
@@ -230,8 +240,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(())
     }
 
-    /// Subscribes to the channels on which holders confirm their eviction, for the holders that were not asked to leave yet.
-    /// Returns whether there are any.
+    /// Subscribes to the channels on which holders confirm their eviction, for the holders that
+    /// were not asked to leave yet. Returns whether there are any.
     fn note_holders(&mut self) -> Result<bool> {
         let before = self.observer.pings.answers(self.first);
         for answer in before.holders() {
@@ -255,12 +265,13 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(!self.pending.is_empty())
     }
 
-    /// Asks the holders to leave, and kills the witnesses that they open, until each holder has sent its receipt or has left.
+    /// Asks the holders to leave, and kills the witnesses that they open, until each holder has
+    /// sent its receipt or has left.
     fn await_receipts(&mut self) -> Result<()> {
         let begun = self.observer.now();
         let (mut asks_at, mut lists_at) = (begun, begun);
-        // One `CLIENT LIST`, after two thirds of the time, is exempt from the rate limit. Otherwise a short timeout could end
-        // before any list shows the witness of a slow holder.
+        // One `CLIENT LIST`, after two thirds of the time, is exempt from the rate limit. Otherwise
+        // a short timeout could end before any list shows the witness of a slow holder.
         let mut last_chance = Some(begun + self.observer.time_left() / 3 * 2);
         while !self.pending.is_empty() {
             if self.observer.time_left().is_zero() {
@@ -325,11 +336,12 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(list)
     }
 
-    /// Stops waiting for the holders that have left the lock channel. A holder that still has a reservation is not counted as
-    /// having left, because it may return.
+    /// Stops waiting for the holders that have left the lock channel. A holder that still has a
+    /// reservation is not counted as having left, because it may return.
     fn forget_leavers(&mut self) -> Result<()> {
-        // Find out from their presence channels which holders have left. A hold may end by itself during the eviction. Its holder
-        // then sends no confirmation, and the eviction would wait for one in vain.
+        // Find out from their presence channels which holders have left. A hold may end by itself
+        // during the eviction. Its holder then sends no confirmation, and the eviction would wait
+        // for one in vain.
         let ids: Vec<_> = self.pending.keys().copied().collect();
         let presence: Vec<_> = ids.iter().map(|id| self.names.token_channel(*id)).collect();
         if presence.is_empty() {
@@ -354,8 +366,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.pending.retain(|id, one| {
             let stays = !gone.contains(&id)
                 || reserved.iter().any(|other| one.is_reserved && one.holder.may_be(other));
-            // A holder that has left after its witness was killed counts as evicted. If it has no grace, it is gone before its
-            // confirmation arrives.
+            // A holder that has left after its witness was killed counts as evicted. If it has no
+            // grace, it is gone before its confirmation arrives.
             if !stays && one.is_witnessed() {
                 self.evicted.holders.push(one.holder.clone());
             }
@@ -364,9 +376,10 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(())
     }
 
-    /// Disconnects the holders that open no witness, for example because their password has changed. That alone would free the
-    /// lock while they still work. So this client stays on the lock channel as a silent member, which prevents every grant, for
-    /// their session timeout plus grace. A shared connection is spared, because nothing would protect its other locks in this
+    /// Disconnects the holders that open no witness, for example because their password has
+    /// changed. That alone would free the lock while they still work. So this client stays on the
+    /// lock channel as a silent member, which prevents every grant, for their session timeout plus
+    /// grace. A shared connection is spared, because nothing would protect its other locks in this
     /// way.
     fn disconnect(&mut self, list: &str) -> Result<()> {
         let ends = |ClientLine { client, name, .. }| {

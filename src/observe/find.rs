@@ -1,5 +1,6 @@
-//! Finds the shape of a name: whether it stands for a lock, a semaphore, or the places of a job whose concurrency is limited.
-//! That means asking the server about every part that the name could have, so callers that know the shape skip this search.
+//! Finds the shape of a name: whether it stands for a lock, a semaphore, or the places of a job
+//! whose concurrency is limited. That means asking the server about every part that the name could
+//! have, so callers that know the shape skip this search.
 
 use super::ask::{Observer, if_allowed};
 use super::pause::PauseKeys;
@@ -10,8 +11,8 @@ use crate::protocol::{Mode, Names};
 /// What a search has found.
 pub(super) struct Found {
     pub(super) shape: Shape,
-    /// The shapes that clients announce by holding a [size lock](Role::Size), whose name has the number of permits. There are
-    /// several if the holders disagree about that number.
+    /// The shapes that clients announce by holding a [size lock](Role::Size), whose name has the
+    /// number of permits. There are several if the holders disagree about that number.
     pub(super) sizes: Vec<Shape>,
     pub(super) pause_keys: PauseKeys,
 }
@@ -56,16 +57,18 @@ pub(super) fn inner_locks(plain: &Names, shape: Option<Shape>) -> Vec<(Role, Nam
 }
 
 impl Observer<'_> {
-    /// Finds the shape of a name by subscribers, by the entries of holders that are away, and by pauses.
+    /// Finds the shape of a name by subscribers, by the entries of holders that are away, and by
+    /// pauses.
     pub(super) fn find(&mut self, plain: &Names) -> Result<Found> {
         let inner = inner_locks(plain, None);
         self.ask_subscribed(plain, &inner);
         self.ask_pause_keys(plain, &inner);
         let subscribed = self.subscribed(&inner)?;
         let pause_keys = self.pause_keys(plain, inner.clone())?;
-        // Subscribers of a slot do not prove a semaphore, because an ordinary lock can be named like a slot. The proof is the
-        // size lock, which all holders of a semaphore hold as readers. Slots count without it in two cases: a job that is
-        // limited to one run has no size lock, and during a pause that lock may have no reader.
+        // Subscribers of a slot do not prove a semaphore, because an ordinary lock can be named
+        // like a slot. The proof is the size lock, which all holders of a semaphore hold as
+        // readers. Slots count without it in two cases: a job that is limited to one run has no
+        // size lock, and during a pause that lock may have no reader.
         let is_single_place = subscribed.shape() == Shape::Places(1) && !pause_keys.has_sizes();
         let counts = |role: &Role| match role {
             Role::Plain => is_single_place,
@@ -80,7 +83,8 @@ impl Observer<'_> {
         Ok(Found { shape: in_use.shape(), sizes: in_use.sizes().collect(), pause_keys })
     }
 
-    /// Asks which of the locks have subscribers. [`subscribed`](Self::subscribed) returns the reply.
+    /// Asks which of the locks have subscribers. [`subscribed`](Self::subscribed) returns the
+    /// reply.
     pub(super) fn ask_subscribed(&mut self, plain: &Names, inner: &[(Role, Names)]) {
         let locks = inner.iter().map(|(_, names)| names).chain([plain]);
         self.ask_followed(plain, &Vec::from_iter(locks.map(|names| names.channel().into())));
@@ -91,8 +95,9 @@ impl Observer<'_> {
         Ok(InUse(roles.filter_map(|(role, is_followed)| is_followed.then_some(role)).collect()))
     }
 
-    /// Returns the inner locks that have a reservation or a period, and lie beyond the `seen` slots that subscribers have
-    /// shown. Holders that are away subscribe to nothing, and they may use more permits than the connected holders do.
+    /// Returns the inner locks that have a reservation or a period, and lie beyond the `seen` slots
+    /// that subscribers have shown. Holders that are away subscribe to nothing, and they may use
+    /// more permits than the connected holders do.
     fn with_entries(
         &mut self,
         plain: &Names,
@@ -119,8 +124,9 @@ impl Observer<'_> {
         match (self.existing()?, self.has_holder()?) {
             (Some(0), _) | (_, None) => return Ok(Vec::new()),
             (Some(_), _) => {}
-            // The user may not run `EXISTS`, so each possible key needs its own `HGETALL`, even for an ordinary lock. To send
-            // fewer, ask only for the slots, which are enough to find the holders.
+            // The user may not run `EXISTS`, so each possible key needs its own `HGETALL`, even for
+            // an ordinary lock. To send fewer, ask only for the slots, which are enough to find the
+            // holders.
             (None, _) => keys.retain(|(role, _)| matches!(role, Role::Slot(_))),
         }
         keys.push(key(Role::Plain, plain));
@@ -136,7 +142,8 @@ impl Observer<'_> {
         Ok(found)
     }
 
-    /// Reads the reply to `HGETALL`, and returns whether it has a reservation or a period. `None` if the user may not ask.
+    /// Reads the reply to `HGETALL`, and returns whether it has a reservation or a period. `None`
+    /// if the user may not ask.
     fn has_holder(&mut self) -> Result<Option<bool>> {
         Ok(if_allowed(self.reply()?)?.map(|list| list.entries().any(|entry| !entry.is_pause())))
     }

@@ -15,19 +15,19 @@ use crate::base::options::check_permits;
 use crate::protocol::Names;
 use crate::protocol::shape::{Shape, slots_under};
 
-/// How long to wait for an answer before the second ping. The time doubles with each ping, because the answers of many
-/// members, or over a long distance, take time.
+/// How long to wait for an answer before the second ping. The time doubles with each ping, because
+/// the answers of many members, or over a long distance, take time.
 pub(super) const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// The result of [`permits`](Client::permits).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Permits {
-    /// How many permits the semaphore has. Only its holders know that, so it is `None` without one. If they differ, it is
-    /// the greatest number.
+    /// How many permits the semaphore has. Only its holders know that, so it is `None` without one.
+    /// If they differ, it is the greatest number.
     pub total: Option<u32>,
-    /// The holders in the order of their [slots](Member::slot), those of a plain lock with the same name, and then the
-    /// waiters in their order.
+    /// The holders in the order of their [slots](Member::slot), those of a plain lock with the same
+    /// name, and then the waiters in their order.
     pub members: Vec<Member>,
     /// The pause of a new master, as [`pause`](Client::pause) returns it.
     pub pause: Option<Pause>,
@@ -59,12 +59,14 @@ impl View {
 }
 
 impl Client {
-    /// Returns the holders and the waiters of a lock: holders first, then waiters in their order. Changes nothing. The
-    /// client keeps the connection for the next question, and up to `pool_size` of them after concurrent calls.
+    /// Returns the holders and the waiters of a lock: holders first, then waiters in their order.
+    /// Changes nothing. The client keeps the connection for the next question, and up to
+    /// `pool_size` of them after concurrent calls.
     ///
     /// # Errors
     /// * `Unclear`: some members do not answer within `timeout`, so the lock may be held.
-    /// * `Server`: no holder answers, and the server cannot show periods and reservations now, as while it loads its data.
+    /// * `Server`: no holder answers, and the server cannot show periods and reservations now, as
+    ///   while it loads its data.
     /// * Any other status says why the server cannot be used.
     pub fn holders(&self, name: &str, timeout: Duration) -> Result<Vec<Holder>> {
         Ok(self.members(name, timeout)?.into_iter().map(|member| member.holder).collect())
@@ -85,8 +87,9 @@ impl Client {
         self.observe(&plain, timeout, |observer| observer.snapshot(&plain, shape))?.complete()
     }
 
-    /// Returns who holds the permits of a semaphore, and who waits for one. If none is held, the members are those of
-    /// the plain lock with this name. So the call also suits a name whose kind is not known. Changes nothing.
+    /// Returns who holds the permits of a semaphore, and who waits for one. If none is held, the
+    /// members are those of the plain lock with this name. So the call also suits a name whose kind
+    /// is not known. Changes nothing.
     ///
     /// # Errors
     /// As [`holders`](Self::holders).
@@ -94,16 +97,16 @@ impl Client {
         self.view(name, None, timeout)?.complete()
     }
 
-    /// For the command: like [`permits`](Self::permits), but returns the known members even if some clients do not answer. With
-    /// a `shape` it skips the search for the name's shape.
+    /// For the command: like [`permits`](Self::permits), but returns the known members even if some
+    /// clients do not answer. With a `shape` it skips the search for the name's shape.
     #[doc(hidden)]
     pub fn view(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<View> {
         let plain = self.names_of(name)?;
         self.observe(&plain, timeout, |observer| observer.view(&plain, shape))
     }
 
-    /// Returns who holds the first `places` [places](Self::places) with this name, in the order of their slots. It costs the
-    /// server much less than [`permits`](Self::permits). Changes nothing.
+    /// Returns who holds the first `places` [places](Self::places) with this name, in the order of
+    /// their slots. It costs the server much less than [`permits`](Self::permits). Changes nothing.
     ///
     /// # Errors
     /// As [`holders`](Self::holders).
@@ -118,8 +121,9 @@ impl Client {
         let slots = slots_under(&plain, places).map_err(Error::invalid)?;
         let snapshot = self.observe(&plain, timeout, |observer| {
             let locks = Vec::from_iter([&plain].into_iter().chain(&slots));
-            // First only count the members and read the entries, and then ping just the locks that have members. Most of the
-            // job's slots are free or have only a period, so nobody would answer a ping there.
+            // First only count the members and read the entries, and then ping just the locks that
+            // have members. Most of the job's slots are free or have only a period, so nobody would
+            // answer a ping there.
             let counts = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Server)));
             let mut all = observer.ping_all(&counts, Duration::ZERO)?;
             let pings = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Channel)));
@@ -135,8 +139,9 @@ impl Client {
         Ok(holders.take(places as usize).map(in_slot).collect())
     }
 
-    /// Returns the pause of a lock or a semaphore. The server records a pause only once it has delayed an acquire. Until then,
-    /// or if the user may not ask, the result is `None`. Pings nobody, and changes nothing.
+    /// Returns the pause of a lock or a semaphore. The server records a pause only once it has
+    /// delayed an acquire. Until then, or if the user may not ask, the result is `None`. Pings
+    /// nobody, and changes nothing.
     ///
     /// # Errors
     /// The name is invalid, or the server cannot be used.
@@ -144,7 +149,8 @@ impl Client {
         self.pause_of(name, None, timeout)
     }
 
-    /// For the command: like [`pause`](Self::pause). With a `shape` it asks only the inner locks of that shape.
+    /// For the command: like [`pause`](Self::pause). With a `shape` it asks only the inner locks of
+    /// that shape.
     #[doc(hidden)]
     pub fn pause_of(
         &self,
@@ -159,7 +165,8 @@ impl Client {
         })
     }
 
-    /// For the command: names the server and the prefix, which decide what a lock's name means. Has no password.
+    /// For the command: names the server and the prefix, which decide what a lock's name means. Has
+    /// no password.
     #[doc(hidden)]
     pub fn scope(&self) -> String {
         match self.pool.prefix() {
@@ -186,8 +193,9 @@ impl Observer<'_> {
         };
         let Snapshot { members, unclear, .. } = self.snapshot(plain, shape)?;
         let held = members.iter().filter(|member| member.holds()).count();
-        // Asking a semaphore's inner locks for their pauses takes another round trip. If clients were silent, the wait for them
-        // has used up the timeout. Then report only the pause of the lock with the name itself, which is known.
+        // Asking a semaphore's inner locks for their pauses takes another round trip. If clients
+        // were silent, the wait for them has used up the timeout. Then report only the pause of the
+        // lock with the name itself, which is known.
         let pauses =
             if unclear.is_some() { pause_keys.of_plain() } else { self.pauses(pause_keys, held)? };
         let total = Shape::greatest(sizes).map(Shape::slots);
@@ -203,8 +211,9 @@ impl Observer<'_> {
         snapshot_of(shape, &all)
     }
 
-    /// Pings the locks whose answers in `all` are incomplete. With `Reach::Line` all clients have to answer, and otherwise the
-    /// holder is enough. The ping is repeated until the deadline, because a client that was just leaving never answers.
+    /// Pings the locks whose answers in `all` are incomplete. With `Reach::Line` all clients have
+    /// to answer, and otherwise the holder is enough. The ping is repeated until the deadline,
+    /// because a client that was just leaving never answers.
     fn hear(&mut self, locks: &[(&Names, Reach)], all: &mut [Answers]) -> Result<()> {
         let mut open: Vec<_> = (0..locks.len()).filter(|at| !all[*at].is_complete()).collect();
         let mut patience = ASK_AGAIN;
@@ -217,8 +226,8 @@ impl Observer<'_> {
                 };
             let is_over = self.time_left().is_zero();
             for (at, answers) in open.iter().zip(latest) {
-                // If the deadline has cut this ping short, it may have fewer answers than the previous ping. Then keep the
-                // previous answers.
+                // If the deadline has cut this ping short, it may have fewer answers than the
+                // previous ping. Then keep the previous answers.
                 if is_first || !is_over || answers.silent() <= all[*at].silent() {
                     all[*at] = answers;
                 }
@@ -234,8 +243,8 @@ impl Observer<'_> {
     }
 }
 
-/// The locks to ping: `plain`, which is the lock with the name itself, and then its slots. Only `plain` is asked for the
-/// waiters in its line, because waiters at the slots are not shown.
+/// The locks to ping: `plain`, which is the lock with the name itself, and then its slots. Only
+/// `plain` is asked for the waiters in its line, because waiters at the slots are not shown.
 pub(super) fn pings_of<'a>(plain: &'a Names, slots: &'a [Names]) -> Vec<(&'a Names, Reach)> {
     [(plain, Reach::Line)]
         .into_iter()
@@ -243,8 +252,8 @@ pub(super) fn pings_of<'a>(plain: &'a Names, slots: &'a [Names]) -> Vec<(&'a Nam
         .collect()
 }
 
-/// Works out who holds and who waits. `all` has the answers from the lock with the name itself, and then those from each slot, in
-/// the order of [`pings_of`].
+/// Works out who holds and who waits. `all` has the answers from the lock with the name itself, and
+/// then those from each slot, in the order of [`pings_of`].
 pub(super) fn snapshot_of(shape: Shape, all: &[Answers]) -> Result<Snapshot> {
     Snapshot::new(shape, &all[0], &Vec::from_iter((0..).zip(&all[1..])))
 }

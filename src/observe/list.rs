@@ -47,7 +47,8 @@ pub struct LockInUse {
 }
 
 impl LockInUse {
-    /// Returns the holders, each with its period and with whether it is away. The other fields of [`Member`] are not set.
+    /// Returns the holders, each with its period and with whether it is away. The other fields of
+    /// [`Member`] are not set.
     pub fn members(&self) -> impl Iterator<Item = Member> {
         let all = self.holders.iter().zip(&self.periods).zip(&self.away);
         all.map(|((holder, period), away)| Member {
@@ -92,8 +93,8 @@ struct AskedLock {
     pause: Option<Pause>,
 }
 
-/// The inner locks that were found under one name, each with its channel: the slots, and the locks whose names announce the
-/// number of slots ("size locks").
+/// The inner locks that were found under one name, each with its channel: the slots, and the locks
+/// whose names announce the number of slots ("size locks").
 #[derive(Default)]
 struct InnerLocks {
     sizes: Vec<(Shape, String)>,
@@ -101,9 +102,10 @@ struct InnerLocks {
 }
 
 impl InnerLocks {
-    /// Finds out whether the name `plain` stands for a lock, a semaphore, or a job whose concurrency is limited. Channel names
-    /// alone do not prove that, because an ordinary lock can be named like a size lock or a slot. So the holders are checked too:
-    /// a real size lock is never held by a writer, and slot 0 of such a job has the same holder as the lock `plain`.
+    /// Finds out whether the name `plain` stands for a lock, a semaphore, or a job whose
+    /// concurrency is limited. Channel names alone do not prove that, because an ordinary lock can
+    /// be named like a size lock or a slot. So the holders are checked too: a real size lock is
+    /// never held by a writer, and slot 0 of such a job has the same holder as the lock `plain`.
     fn shape(&self, plain: &str, asked: &BTreeMap<String, AskedLock>) -> Shape {
         let holder = |channel: &str| Some(asked.get(channel)?.answers.first_holder()?.1.holder);
         let is_read =
@@ -118,8 +120,9 @@ impl InnerLocks {
         )
     }
 
-    /// Whether the semaphore has holders, as their shared size lock shows, although all slots that were listed are free. Then
-    /// other slots were taken since the channels were listed, and all slots have to be asked.
+    /// Whether the semaphore has holders, as their shared size lock shows, although all slots that
+    /// were listed are free. Then other slots were taken since the channels were listed, and all
+    /// slots have to be asked.
     fn has_moved(&self, asked: &BTreeMap<String, AskedLock>) -> bool {
         let of = |channel| asked.get(channel).map(|lock| &lock.answers);
         self.sizes.iter().filter_map(|(_, size)| of(size)).any(|size| size.channel.asked > 0)
@@ -142,8 +145,8 @@ impl InnerLocks {
 pub struct Listing {
     /// The locks, in the order of their names.
     pub locks: Vec<LockInUse>,
-    /// Whether a database has too many keys to search, about 100,000. Locks that only a period or a reservation keeps can
-    /// then be missing. A pattern without wildcards needs no search.
+    /// Whether a database has too many keys to search, about 100,000. Locks that only a period or a
+    /// reservation keeps can then be missing. A pattern without wildcards needs no search.
     pub is_truncated: bool,
     /// For the command: the pauses by name.
     #[doc(hidden)]
@@ -151,12 +154,13 @@ pub struct Listing {
 }
 
 impl Client {
-    /// Returns the locks in use whose names fit the pattern, in the order of their names. In a cluster it asks all masters. The
-    /// pattern is one of Redis, with `*`, `?`, `[a-z]` and `\`. Locks outside the client's prefix or the user's channels are
-    /// left out. It sends nothing to other programs' channels, and changes nothing.
+    /// Returns the locks in use whose names fit the pattern, in the order of their names. In a
+    /// cluster it asks all masters. The pattern is one of Redis, with `*`, `?`, `[a-z]` and `\`.
+    /// Locks outside the client's prefix or the user's channels are left out. It sends nothing to
+    /// other programs' channels, and changes nothing.
     ///
-    /// A semaphore has an entry under its name, beside those of its inner locks. `timeout` limits each wait for a
-    /// server, so a long list can take longer.
+    /// A semaphore has an entry under its name, beside those of its inner locks. `timeout` limits
+    /// each wait for a server, so a long list can take longer.
     ///
     /// # Errors
     /// * `Invalid`: the pattern is empty, or longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES).
@@ -175,8 +179,8 @@ impl Client {
         self.list_all(pattern, timeout, false)
     }
 
-    /// For the command: like [`listing`](Self::listing), with the pauses by name, also of locks that are not in use. The pauses
-    /// of inner locks are given under their semaphore's name.
+    /// For the command: like [`listing`](Self::listing), with the pauses by name, also of locks
+    /// that are not in use. The pauses of inner locks are given under their semaphore's name.
     #[doc(hidden)]
     pub fn list_with_pauses(&self, pattern: &str, timeout: Duration) -> Result<Listing> {
         self.list_all(pattern, timeout, true)
@@ -250,7 +254,8 @@ impl Client {
         Ok(Listing { is_truncated, ..self.join(&asked, &wholes, fits)? })
     }
 
-    /// Combines the answers into one item for each ordinary lock and each semaphore whose channel `fits` accepts.
+    /// Combines the answers into one item for each ordinary lock and each semaphore whose channel
+    /// `fits` accepts.
     fn join(
         &self,
         asked: &BTreeMap<String, AskedLock>,
@@ -286,8 +291,9 @@ impl Client {
             for channel in inner.channels(shape) {
                 pauses.remove(channel);
                 if !whole.is_used() {
-                    // Hide the inner locks of a semaphore that nobody uses. The lock that its holders share as readers can
-                    // still have a period after all slots are free, but that period blocks no permit.
+                    // Hide the inner locks of a semaphore that nobody uses. The lock that its
+                    // holders share as readers can still have a period after all slots are free,
+                    // but that period blocks no permit.
                     locks.remove(channel);
                 }
             }
@@ -307,7 +313,8 @@ impl Client {
 }
 
 impl Observer<'_> {
-    /// Pings the locks, and those with silent members once more: a member that was just leaving never answers.
+    /// Pings the locks, and those with silent members once more: a member that was just leaving
+    /// never answers.
     fn ask_all(
         &mut self,
         locks: &[Names],
@@ -336,8 +343,8 @@ impl Observer<'_> {
         Ok(all.into_iter().map(|(names, lock)| (names.channel().to_owned(), lock)).collect())
     }
 
-    /// Counts the waiters in each lock's line, and leaves out the locks whose channels the user may not use. With
-    /// `with_pauses`, also asks for each lock's pause in the same round trip.
+    /// Counts the waiters in each lock's line, and leaves out the locks whose channels the user may
+    /// not use. With `with_pauses`, also asks for each lock's pause in the same round trip.
     fn count_lines<'a>(
         &mut self,
         locks: &'a [Names],

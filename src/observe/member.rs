@@ -21,7 +21,8 @@ pub struct Holder {
     pub state: State,
     /// Whether it has won an election among foreign waiters; `None` if it does not say.
     pub elected: Option<bool>,
-    /// Whether it is portalocker 3.2.0 or older, which sends no record and always holds exclusively.
+    /// Whether it is portalocker 3.2.0 or older, which sends no record and always holds
+    /// exclusively.
     pub legacy: bool,
     /// Whether it is a foreign member, which does not know the queue: portalocker, any version.
     pub foreign: bool,
@@ -31,14 +32,14 @@ pub struct Holder {
     pub pid: Option<u64>,
     /// Its label; `None` if it has none or does not say.
     pub label: Option<String>,
-    /// Since when it is in this state, in milliseconds since the Unix epoch by its own clock; `None` if it
-    /// does not say.
+    /// Since when it is in this state, in milliseconds since the Unix epoch by its own clock;
+    /// `None` if it does not say.
     pub since_ms: Option<u64>,
 }
 
 impl Holder {
-    /// Returns how long the member may be silent before a waiter ends its connection: its session timeout plus its
-    /// grace. `None` if it announces no time.
+    /// Returns how long the member may be silent before a waiter ends its connection: its session
+    /// timeout plus its grace. `None` if it announces no time.
     pub fn reap_after(&self) -> Option<Duration> {
         if self.foreign {
             return None;
@@ -47,8 +48,8 @@ impl Holder {
         announced_in(id.0)
     }
 
-    /// Whether both may be the same holder, judged by host, process and label. Ids cannot tell: a holder gets a new one when it
-    /// returns, and has a different one at each of its locks.
+    /// Whether both may be the same holder, judged by host, process and label. Ids cannot tell: a
+    /// holder gets a new one when it returns, and has a different one at each of its locks.
     pub(super) fn may_be(&self, other: &Self) -> bool {
         (&self.host, self.pid, &self.label) == (&other.host, other.pid, &other.label)
     }
@@ -60,11 +61,12 @@ impl Holder {
 pub struct Member {
     /// What the member says of itself.
     pub holder: Holder,
-    /// The database of its fencing counter; `None` if it does not say. Members with different databases share the
-    /// lock, but their fencing tokens cannot be compared.
+    /// The database of its fencing counter; `None` if it does not say. Members with different
+    /// databases share the lock, but their fencing tokens cannot be compared.
     pub database: Option<i64>,
-    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
-    /// until it returns, or until the reservation expires. It is also true if only its [`period`](Self::period) is left.
+    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation
+    /// keeps the lock until it returns, or until the reservation expires. It is also true if only
+    /// its [`period`](Self::period) is left.
     pub away: bool,
     /// The slot whose permit it holds, in the result of [`permits`](crate::Client::permits).
     pub slot: Option<u32>,
@@ -77,7 +79,8 @@ impl Member {
         self.holder.state == State::Held
     }
 
-    /// Whether this is a holder that is away and may still be working. A holder of which only a period is left has finished.
+    /// Whether this is a holder that is away and may still be working. A holder of which only a
+    /// period is left has finished.
     pub(crate) fn is_missing(&self) -> bool {
         self.away && !self.period.is_some_and(|period| period.is_alone)
     }

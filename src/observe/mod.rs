@@ -1,8 +1,10 @@
-//! Observers: they ask who holds a name and who waits, without joining a lock, and let operators act on the answer.
+//! Observers: they ask who holds a name and who waits, without joining a lock, and let operators
+//! act on the answer.
 //!
-//! `find` learns the [`Shape`](crate::protocol::shape::Shape) of a name, `ping` asks its locks, and `snapshot` turns the answers
-//! into holders and waiters. Every view comes from such a snapshot. All of this runs on a [`Conversation`], which has the
-//! only socket and the only clock, so the simulator runs the same code. Start with `holders`.
+//! `find` learns the [`Shape`](crate::protocol::shape::Shape) of a name, `ping` asks its locks, and
+//! `snapshot` turns the answers into holders and waiters. Every view comes from such a snapshot.
+//! All of this runs on a [`Conversation`], which has the only socket and the only clock, so the
+//! simulator runs the same code. Start with `holders`.
 
 mod answers;
 mod ask;

@@ -1,4 +1,5 @@
-//! What happens next to a lock with clients that do not answer, and what an operator can do. There is no I/O here.
+//! What happens next to a lock with clients that do not answer, and what an operator can do. There
+//! is no I/O here.
 
 use super::member::Member;
 use super::reap::LONGEST_REAP;
@@ -15,7 +16,8 @@ pub struct Outlook {
 }
 
 impl Silence {
-    /// Explains the worst reason why the lock is stuck. `None` if no client is silent, and none of `members` is away.
+    /// Explains the worst reason why the lock is stuck. `None` if no client is silent, and none of
+    /// `members` is away.
     pub fn outlook(&self, members: &[Member]) -> Option<Outlook> {
         let (next, remedy) = if self.unknown.refusal.is_some() {
             (

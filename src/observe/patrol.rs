@@ -1,9 +1,9 @@
 //! A *patrol* reaps the silent members of all locks of one master, for programs that may not.
 //!
-//! Each round pings every lock. A connection that misses this ping goes on *trial*: it gets two more
-//! pings, which stay open for the connection's whole time, while the rounds go on. Its locks are
-//! only counted meanwhile. Further pings would fill its output buffer, and the server would then
-//! close it before its time.
+//! Each round pings every lock. A connection that misses this ping goes on *trial*: it gets two
+//! more pings, which stay open for the connection's whole time, while the rounds go on. Its locks
+//! are only counted meanwhile. Further pings would fill its output buffer, and the server would
+//! then close it before its time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -8,8 +8,9 @@ use crate::protocol::shape::Role;
 use crate::protocol::{Mode, Names};
 use crate::redis::resp::{PauseLeft, rule};
 
-/// The time in which a server that has started or become master grants a lock to nobody new, so that holders with
-/// [`reconnect`](crate::LockOptions::reconnect) can return. An observer sees a pause only once it has delayed an acquire.
+/// The time in which a server that has started or become master grants a lock to nobody new, so
+/// that holders with [`reconnect`](crate::LockOptions::reconnect) can return. An observer sees a
+/// pause only once it has delayed an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pause {
@@ -17,8 +18,9 @@ pub struct Pause {
     pub ends_ms: u64,
     /// The time that was left until `ends_ms` when the server answered.
     pub left: Duration,
-    /// Whether a member has extended the pause on the server, for a holder with a longer session timeout or grace. Such a pause
-    /// also delays acquires without `reconnect`, and [`evict`](crate::Client::evict) ends it.
+    /// Whether a member has extended the pause on the server, for a holder with a longer session
+    /// timeout or grace. Such a pause also delays acquires without `reconnect`, and
+    /// [`evict`](crate::Client::evict) ends it.
     pub is_stored: bool,
 }
 
@@ -30,7 +32,8 @@ impl Pause {
         Some(Self { ends_ms, left, is_stored: !found.stored.is_zero() })
     }
 
-    /// Combines the pauses of several locks: the result ends with the last one, and is stored if any is.
+    /// Combines the pauses of several locks: the result ends with the last one, and is stored if
+    /// any is.
     pub(super) fn of_all(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         all.into_iter().reduce(|one, other| {
             let later = if one.ends_ms < other.ends_ms { other } else { one };
@@ -39,17 +42,18 @@ impl Pause {
     }
 }
 
-/// The pause of the lock with the name itself, and counts of keys that show whether a semaphore's inner locks may have a pause
-/// too. Counting takes one round trip. A semaphore has too many inner locks to ask each for its pause every time.
+/// The pause of the lock with the name itself, and counts of keys that show whether a semaphore's
+/// inner locks may have a pause too. Counting takes one round trip. A semaphore has too many inner
+/// locks to ask each for its pause every time.
 pub(super) struct PauseKeys {
     plain: (Names, PauseLeft),
     inner: Vec<(Role, Names)>,
-    /// How many keys exist at the semaphore's [size locks](Role::Size) that can store a pause: pause keys, and the keys for a
-    /// writer's reservation. Size locks never have a writer, so any such key means a pause. `None` if the server refuses to
-    /// count.
+    /// How many keys exist at the semaphore's [size locks](Role::Size) that can store a pause:
+    /// pause keys, and the keys for a writer's reservation. Size locks never have a writer, so any
+    /// such key means a pause. `None` if the server refuses to count.
     of_sizes: Option<usize>,
-    /// How many slots have a writer key, which contains a holder's entry or a stored pause. `None` if the server refuses to
-    /// count.
+    /// How many slots have a writer key, which contains a holder's entry or a stored pause. `None`
+    /// if the server refuses to count.
     pub(super) of_slots: Option<usize>,
 }
 
@@ -58,21 +62,23 @@ impl PauseKeys {
         self.of_sizes > Some(0)
     }
 
-    /// Whether a part of the semaphore may be in a new master's pause. A slot stores its holder's entry and its pause in the same
-    /// key. So the keys of the slots suggest a pause only if there are more of them than `held`, the number of held slots.
+    /// Whether a part of the semaphore may be in a new master's pause. A slot stores its holder's
+    /// entry and its pause in the same key. So the keys of the slots suggest a pause only if there
+    /// are more of them than `held`, the number of held slots.
     pub(super) fn may_pause(&self, held: usize) -> bool {
         self.has_sizes() || self.of_slots > Some(held)
     }
 
-    /// Returns only the pause of the lock with the name itself, which is already known. The pauses of a semaphore's inner locks
-    /// are left out, because they would take another question to the server.
+    /// Returns only the pause of the lock with the name itself, which is already known. The pauses
+    /// of a semaphore's inner locks are left out, because they would take another question to the
+    /// server.
     pub(super) fn of_plain(self) -> Pauses {
         Pauses(vec![self.plain])
     }
 }
 
-/// Returns the keys whose existence can show that a semaphore's inner locks are in a pause. The first list has the keys of the
-/// size locks, and the second those of the slots.
+/// Returns the keys whose existence can show that a semaphore's inner locks are in a pause. The
+/// first list has the keys of the size locks, and the second those of the slots.
 fn keys_of(inner: &[(Role, Names)]) -> [Vec<String>; 2] {
     let (mut of_sizes, mut of_slots) = (Vec::new(), Vec::new());
     for (role, names) in inner {
@@ -94,8 +100,8 @@ impl Pauses {
         Pause::of_all(self.0.iter().filter_map(|(_, left)| Pause::of(*left)))
     }
 
-    /// The combined pause without the extensions that clients have stored on the server. `evict` ends only those extensions, so
-    /// this is what remains after it.
+    /// The combined pause without the extensions that clients have stored on the server. `evict`
+    /// ends only those extensions, so this is what remains after it.
     pub(super) fn ordinary(&self) -> Option<Pause> {
         let own = |left: &PauseLeft| Pause::of(PauseLeft { stored: Duration::ZERO, ..*left });
         Pause::of_all(self.0.iter().filter_map(|(_, left)| own(left)))
@@ -103,8 +109,8 @@ impl Pauses {
 }
 
 impl Observer<'_> {
-    /// Asks for the pause of the plain lock, and counts the keys of the inner ones. [`pause_keys`](Self::pause_keys) returns
-    /// the replies.
+    /// Asks for the pause of the plain lock, and counts the keys of the inner ones.
+    /// [`pause_keys`](Self::pause_keys) returns the replies.
     pub(super) fn ask_pause_keys(&mut self, plain: &Names, inner: &[(Role, Names)]) {
         self.send(plain, |commands| commands.ask_pause(plain));
         for keys in keys_of(inner).iter().filter(|keys| !keys.is_empty()) {
@@ -135,8 +141,9 @@ impl Observer<'_> {
         self.pause_keys(plain, inner)
     }
 
-    /// Returns the pause of the ordinary lock with this name. Also asks for the pauses of the parts of a semaphore with that
-    /// name, but only if `keys` has counted more keys there than the `held` slots account for.
+    /// Returns the pause of the ordinary lock with this name. Also asks for the pauses of the parts
+    /// of a semaphore with that name, but only if `keys` has counted more keys there than the
+    /// `held` slots account for.
     pub(super) fn pauses(&mut self, keys: PauseKeys, held: usize) -> Result<Pauses> {
         if !keys.may_pause(held) {
             return Ok(keys.of_plain());

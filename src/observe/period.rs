@@ -2,14 +2,15 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The period of [`hold_at_least`](crate::LockOptions::hold_at_least) that a holder has begun. Readers share one, which is
-/// shown at the reader whose period ends last.
+/// The period of [`hold_at_least`](crate::LockOptions::hold_at_least) that a holder has begun.
+/// Readers share one, which is shown at the reader whose period ends last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Period {
     /// Its end, in milliseconds since the Unix epoch by the server's clock.
     pub ends_ms: u64,
-    /// Whether only the period keeps the lock: the holder does not answer, and has no reservation to return by.
+    /// Whether only the period keeps the lock: the holder does not answer, and has no reservation
+    /// to return by.
     pub is_alone: bool,
 }
 

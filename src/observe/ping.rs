@@ -1,4 +1,5 @@
-//! The pings of an observer. Frames and the time go in, and commands and answers come out. There is no I/O here.
+//! The pings of an observer. Frames and the time go in, and commands and answers come out. There is
+//! no I/O here.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -13,8 +14,8 @@ const ECHO: &[u8] = b"echo";
 /// Who is asked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// Only the server, for the number of members and the entries. That takes half as many commands, and is enough for a lock
-    /// without members.
+    /// Only the server, for the number of members and the entries. That takes half as many
+    /// commands, and is enough for a lock without members.
     Server,
     /// The members of the lock channel.
     Channel,
@@ -31,31 +32,35 @@ pub(super) enum Heard {
     Other(Frame),
 }
 
-/// How to count the members that got a ping. Neither simple count is reliable alone: the reply to `PUBLISH` includes pattern
-/// subscribers, and a later `PUBSUB NUMSUB` misses members that have just left.
+/// How to count the members that got a ping. Neither simple count is reliable alone: the reply to
+/// `PUBLISH` includes pattern subscribers, and a later `PUBSUB NUMSUB` misses members that have
+/// just left.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Counting {
-    /// By the reply to `PUBLISH` and a separate `PUBSUB NUMSUB`. If the first counts more than the second, `Exact` is used
-    /// instead.
+    /// By the reply to `PUBLISH` and a separate `PUBSUB NUMSUB`. If the first counts more than the
+    /// second, `Exact` is used instead.
     Beside,
     /// By a script that pings and counts in one step.
     Exact,
-    /// By both `PUBLISH` and `PUBSUB NUMSUB`, even if their counts differ. This is the last resort if the server refuses the
-    /// script that pings and counts in one step.
+    /// By both `PUBLISH` and `PUBSUB NUMSUB`, even if their counts differ. This is the last resort
+    /// if the server refuses the script that pings and counts in one step.
     WithoutScript,
 }
 
-/// The open pings of one connection, by rising numbers. A ping takes answers until it is closed, however late they come.
+/// The open pings of one connection, by rising numbers. A ping takes answers until it is closed,
+/// however late they come.
 pub(super) struct Pings {
     open: BTreeMap<u32, OpenPing>,
     /// For each response channel, the number of its ping.
     numbers: HashMap<Vec<u8>, u32>,
-    /// With each ping, the observer also asks for two lists of entries (reservations and periods). This queue has the ping's
-    /// number once for each list that has not come yet. The server replies in order, and those lists are its last replies to a
-    /// ping. So the next reply always belongs to the ping at the front.
+    /// With each ping, the observer also asks for two lists of entries (reservations and periods).
+    /// This queue has the ping's number once for each list that has not come yet. The server
+    /// replies in order, and those lists are its last replies to a ping. So the next reply always
+    /// belongs to the ping at the front.
     owed_lists: VecDeque<u32>,
     sent: u32,
-    /// The number in the name of the latest response channel. Each new response channel gets the next number.
+    /// The number in the name of the latest response channel. Each new response channel gets the
+    /// next number.
     token: u128,
     counting: Counting,
     outbox: Vec<Commands>,
@@ -64,33 +69,39 @@ pub(super) struct Pings {
 struct OpenPing {
     names: Names,
     reach: Reach,
-    /// The ids of connections whose presence channels are counted before and after the ping, to learn whether they got it.
+    /// The ids of connections whose presence channels are counted before and after the ping, to
+    /// learn whether they got it.
     watched: Vec<u128>,
     needs_echo: bool,
-    /// The channels for the pongs: one for the members of the lock channel, and then one for the waiters in the line. The
-    /// channel on which a pong arrives shows in which group the server has counted its sender. The pong's text is no guide,
-    /// because the sender may have moved to the other group since the ping.
+    /// The channels for the pongs: one for the members of the lock channel, and then one for the
+    /// waiters in the line. The channel on which a pong arrives shows in which group the server has
+    /// counted its sender. The pong's text is no guide, because the sender may have moved to the
+    /// other group since the ping.
     responses: Vec<String>,
-    /// Who has answered, and whether from the line. If a repeated pong counted twice, it would hide a silent member.
+    /// Who has answered, and whether from the line. If a repeated pong counted twice, it would hide
+    /// a silent member.
     heard: BTreeSet<(MemberId, bool)>,
     /// Whether the number of members is known. Otherwise the ping is repeated.
     is_counted: bool,
-    /// By how much `PUBLISH` counted more receivers than `PUBSUB NUMSUB` counted members, when this ping was last sent. Without
-    /// the script for exact counts, the same surplus twice in a row is taken for pattern subscribers, which owe no answer.
+    /// By how much `PUBLISH` counted more receivers than `PUBSUB NUMSUB` counted members, when this
+    /// ping was last sent. Without the script for exact counts, the same surplus twice in a row is
+    /// taken for pattern subscribers, which owe no answer.
     surplus: u64,
     answers: Answers,
 }
 
 impl Pings {
-    /// Begins with no pings. The channels on which pongs arrive get the numbers `token + 1`, `token + 2` and so on in their
-    /// names. `token` has to be unique, or two observers would receive each other's pongs.
+    /// Begins with no pings. The channels on which pongs arrive get the numbers `token + 1`,
+    /// `token + 2` and so on in their names. `token` has to be unique, or two observers would
+    /// receive each other's pongs.
     pub(super) fn new(token: u128) -> Self {
         let (open, numbers, owed_lists, outbox) = Default::default();
         Self { open, numbers, owed_lists, sent: 0, token, counting: Counting::Beside, outbox }
     }
 
     /// Pings a lock, and returns the number of the ping. A ping that can lead to a reap has
-    /// `watched`. Its answers say which of those connections were absent, and whether its echo came.
+    /// `watched`. Its answers say which of those connections were absent, and whether its echo
+    /// came.
     pub(super) fn ping(&mut self, names: &Names, reach: Reach, watched: Option<Vec<u128>>) -> u32 {
         let number = self.sent;
         self.sent = number.wrapping_add(1);
@@ -196,9 +207,10 @@ impl Pings {
             }
             Answer::Pinged(_, Count::Beside { receivers, members }) => {
                 let surplus = receivers.saturating_sub(members);
-                // `PUBLISH` may have counted more receivers than there are members. They are pattern subscribers, or members
-                // that were just leaving. If the server refuses the script that counts exactly, compare two attempts: leaving
-                // members are gone at the second, so an unchanged surplus is taken for pattern subscribers.
+                // `PUBLISH` may have counted more receivers than there are members. They are
+                // pattern subscribers, or members that were just leaving. If the server refuses the
+                // script that counts exactly, compare two attempts: leaving members are gone at the
+                // second, so an unchanged surplus is taken for pattern subscribers.
                 let is_lasting =
                     self.counting == Counting::WithoutScript && surplus == ping.surplus;
                 ping.surplus = surplus;
@@ -237,8 +249,9 @@ impl Pings {
         &self.open[&number].answers
     }
 
-    /// Keeps only the entries that `is_left` selects among the answers to ping `number` ([`Answers::retain_entries`]). Call this
-    /// after removing the other entries from the server. Does nothing if the ping is closed.
+    /// Keeps only the entries that `is_left` selects among the answers to ping `number`
+    /// ([`Answers::retain_entries`]). Call this after removing the other entries from the server.
+    /// Does nothing if the ping is closed.
     pub(super) fn retain_entries(&mut self, number: u32, is_left: impl Fn(&Statement) -> bool) {
         self.open.entry(number).and_modify(|ping| ping.answers.retain_entries(is_left));
     }

@@ -14,7 +14,8 @@ use crate::protocol::shape::{Shape, slots_under};
 use crate::protocol::{Names, Suspect};
 use crate::redis::resp::{Answer, rule};
 
-/// A reap waits out a silent member's session timeout plus grace only if they are at most this long. Otherwise it fails.
+/// A reap waits out a silent member's session timeout plus grace only if they are at most this
+/// long. Otherwise it fails.
 pub(super) const LONGEST_REAP: Duration = Duration::from_secs(60);
 
 /// The result of [`reap_silent`](crate::Client::reap_silent).
@@ -27,10 +28,12 @@ pub struct Reaped {
 }
 
 impl Client {
-    /// Ends the connections of all holders and waiters of a lock or a semaphore that do not answer a ping in time. They have
-    /// four fifths of `timeout` to answer. Ends only connections that have exactly the name of such a member.
+    /// Ends the connections of all holders and waiters of a lock or a semaphore that do not answer
+    /// a ping in time. They have four fifths of `timeout` to answer. Ends only connections that
+    /// have exactly the name of such a member.
     ///
-    /// A silent member that announces a longer time gets that time, and the call takes so much longer.
+    /// A silent member that announces a longer time gets that time, and the call takes so much
+    /// longer.
     ///
     /// # Errors
     /// * `Unclear`: a silent member announces more than a minute, or the call's own messages do not
@@ -45,7 +48,8 @@ impl Client {
     }
 }
 
-/// A ping of one lock, and the connections that were its members before the ping and have not yet answered or left.
+/// A ping of one lock, and the connections that were its members before the ping and have not yet
+/// answered or left.
 pub(super) struct SuspectProbe {
     pub(super) ping: u32,
     pub(super) suspects: Vec<Suspect>,
@@ -54,7 +58,8 @@ pub(super) struct SuspectProbe {
 impl Observer<'_> {
     /// Reaps the silent members of the lock with this name, and those of its slots if it has any.
     pub(crate) fn reap(&mut self, plain: &Names) -> Result<Reaped> {
-        // List one client, so that a user without `CLIENT LIST` gets an error now, and not only once a member is silent.
+        // List one client, so that a user without `CLIENT LIST` gets an error now, and not only
+        // once a member is silent.
         let mut commands = self.server.commands(plain)?;
         commands.list_clients_by_id(&[1]);
         self.server.send(commands);
@@ -70,8 +75,8 @@ impl Observer<'_> {
             (slots_under(plain, shape.slots()).map_err(Error::invalid)?, self.time_left());
         let locks =
             Vec::from_iter([plain].into_iter().chain(&slots).map(|names| (names, Reach::Line)));
-        // Ping first, and list connections only if answers are missing. The list is expensive for the server, and usually all
-        // members answer.
+        // Ping first, and list connections only if answers are missing. The list is expensive for
+        // the server, and usually all members answer.
         let mut all = self.ping_all(&locks, timeout / 20)?;
         let (open, answers): (Vec<_>, Vec<_>) = locks
             .iter()
@@ -90,9 +95,10 @@ impl Observer<'_> {
                 *answers = self.close(probe.ping);
             }
         }
-        // Count each live client once. `all[0]` has the answers at the lock with the name itself, and the rest those at the
-        // slots. A semaphore's waiters answer at several locks, so count only holders at the slots. For a job whose concurrency
-        // is limited, skip slot 0: its holder also holds the lock with the name itself, and is counted there.
+        // Count each live client once. `all[0]` has the answers at the lock with the name itself,
+        // and the rest those at the slots. A semaphore's waiters answer at several locks, so count
+        // only holders at the slots. For a job whose concurrency is limited, skip slot 0: its
+        // holder also holds the lock with the name itself, and is counted there.
         let slots = (0..).zip(&all[1..]).filter(|(slot, _)| !shape.holds_plain_with(*slot));
         let permits = slots.map(|(_, answers)| answers).flat_map(Answers::holders).count();
         Ok(Reaped { alive: all[0].pongs.len() + permits, killed })
@@ -102,7 +108,8 @@ impl Observer<'_> {
     fn begin_probes(&mut self, locks: &[&Names]) -> Result<Vec<SuspectProbe>> {
         let Connections { members, .. } = self.connections(locks)?;
         // A shared connection keeps its name when it leaves the lock. So check that it is on the
-        // lock channel at the ping, or it could be killed for not answering a ping that it never got.
+        // lock channel at the ping, or it could be killed for not answering a ping that it never
+        // got.
         let begin =
             |(names, suspects): (&&Names, _)| self.probe(names, suspects, Suspect::is_shared);
         Ok(locks.iter().zip(members).map(begin).collect())
@@ -130,8 +137,9 @@ impl Observer<'_> {
         Err(Error::new(Status::Unclear, text))
     }
 
-    /// Waits for answers, and leaves in `probes` only the connections to reap. Those have been silent for four fifths of
-    /// `timeout`, and for the session timeout plus grace that they announce.
+    /// Waits for answers, and leaves in `probes` only the connections to reap. Those have been
+    /// silent for four fifths of `timeout`, and for the session timeout plus grace that they
+    /// announce.
     fn await_verdict(
         &mut self,
         locks: &[&Names],
@@ -160,8 +168,8 @@ impl Observer<'_> {
         Ok(())
     }
 
-    /// Listens for pongs until `until`, and removes the suspects that have answered or left. The server's own replies may take
-    /// `timeout` longer.
+    /// Listens for pongs until `until`, and removes the suspects that have answered or left. The
+    /// server's own replies may take `timeout` longer.
     fn clear_suspects(
         &mut self,
         locks: &[&Names],
@@ -173,8 +181,8 @@ impl Observer<'_> {
         let is_open =
             |this: &Self| probes.iter().any(|one| !this.pings.answers(one.ping).is_complete());
         while is_open(self) && self.next_of_pings(until)?.is_some() {}
-        // The server sends this list after all answers that it has received by now. So answers that were late because the server
-        // itself was stalled still count.
+        // The server sends this list after all answers that it has received by now. So answers that
+        // were late because the server itself was stalled still count.
         let members = if is_open(self) { self.connections(locks)?.members } else { Vec::new() };
         for (at, SuspectProbe { ping, suspects }) in probes.iter_mut().enumerate() {
             suspects

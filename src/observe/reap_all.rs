@@ -15,8 +15,8 @@ use crate::redis::resp::Commands;
 const SERVER_TIME: Duration = Duration::from_secs(10);
 
 impl Client {
-    /// For the command: pings all locks of a master, and reaps each member that stays silent for its
-    /// time, and at least for `least_silence`. With `repeats`, further rounds go on meanwhile.
+    /// For the command: pings all locks of a master, and reaps each member that stays silent for
+    /// its time, and at least for `least_silence`. With `repeats`, further rounds go on meanwhile.
     /// Returns the time until the next round, once no member is silent.
     #[doc(hidden)]
     pub fn reap_all(

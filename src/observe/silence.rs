@@ -15,22 +15,23 @@ use crate::protocol::shape::{Shape, slots_under};
 use crate::protocol::{Names, SharedConnectionId, Suspect};
 use crate::redis::resp::{Answer, rule};
 
-/// The most connections that a message names as possible owners of unknown subscriptions to a lock channel.
+/// The most connections that a message names as possible owners of unknown subscriptions to a lock
+/// channel.
 const MAX_SHOWN: usize = 5;
 /// How many presence channels are counted before the replies are read. A thousand locks times a
 /// fleet's shared connections would exceed the limit for unwritten commands.
 const COUNTED_AT_ONCE: usize = 4_000;
 
-/// Subscribers of a lock channel that answer no ping and do not have the name of a member. Each of them
-/// counts as a member. So no client can get the lock as long as they are subscribed.
+/// Subscribers of a lock channel that answer no ping and do not have the name of a member. Each of
+/// them counts as a member. So no client can get the lock as long as they are subscribed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnknownSubscribers {
-    /// How many there are. Members that answer, and members that [`reap_silent`](crate::Client::reap_silent)
-    /// can end, do not count.
+    /// How many there are. Members that answer, and members that
+    /// [`reap_silent`](crate::Client::reap_silent) can end, do not count.
     pub count: u64,
-    /// Connections that may be these unknown subscribers. Each is subscribed to some channel, but the server does not say to
-    /// which.
+    /// Connections that may be these unknown subscribers. Each is subscribed to some channel, but
+    /// the server does not say to which.
     pub candidates: Vec<Candidate>,
     /// The server's error if it refuses to list its connections. `candidates` is then empty.
     pub refusal: Option<String>,
@@ -74,8 +75,8 @@ impl fmt::Display for UnknownSubscribers {
     }
 }
 
-/// The subscribers that do not answer pings, as [`silence`](Client::silence) has found them under a name. Only the `portalock`
-/// command uses this.
+/// The subscribers that do not answer pings, as [`silence`](Client::silence) has found them under a
+/// name. Only the `portalock` command uses this.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Silence {
@@ -97,9 +98,9 @@ impl Silence {
 }
 
 impl Client {
-    /// Finds subscribers of a lock channel that answer no ping and do not have the name of a member, for
-    /// example `redis-cli subscribe`. Changes nothing. Takes a round trip if all members answer, and else
-    /// up to about four fifths of `timeout`.
+    /// Finds subscribers of a lock channel that answer no ping and do not have the name of a
+    /// member, for example `redis-cli subscribe`. Changes nothing. Takes a round trip if all
+    /// members answer, and else up to about four fifths of `timeout`.
     ///
     /// # Errors
     /// The status says why the server cannot be used.
@@ -107,13 +108,15 @@ impl Client {
         Ok(self.silence(name, Some(Shape::Lock), timeout)?.unknown)
     }
 
-    /// For the command: like [`unknown_subscribers`](Self::unknown_subscribers) for all locks under a name, and also finds the
-    /// silent members. With a `shape` it skips the search for the name's shape.
+    /// For the command: like [`unknown_subscribers`](Self::unknown_subscribers) for all locks under
+    /// a name, and also finds the silent members. With a `shape` it skips the search for the name's
+    /// shape.
     #[doc(hidden)]
     pub fn silence(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<Silence> {
         let plain = self.names_of(name)?;
         self.observe_once(&plain, timeout, |observer| {
-            // Name this connection, so that it is not listed as a candidate for an unknown subscriber.
+            // Name this connection, so that it is not listed as a candidate for an unknown
+            // subscriber.
             let name = Names::library_connection_name(SharedConnectionId(unique_id()));
             observer.send(&plain, |commands| commands.try_set_name(name));
             let shape = shape.map_or_else(|| observer.subscribed_shape(&plain), Ok)?;
@@ -140,7 +143,8 @@ impl Connections {
         client_list::lines(&self.list).filter(keep).map(candidate).collect()
     }
 
-    /// Finds the silent members and the unknown subscribers, by comparing the list with the answers of each lock.
+    /// Finds the silent members and the unknown subscribers, by comparing the list with the answers
+    /// of each lock.
     fn silence(&self, all: &[Answers]) -> Silence {
         let (mut silent, mut count) = (Vec::<&Suspect>::new(), 0);
         for (members, answers) in self.members.iter().zip(all) {
@@ -166,8 +170,9 @@ impl Observer<'_> {
 
     fn silence(&mut self, locks: &[&Names]) -> Result<Silence> {
         let (first, silent) = self.find_silent(locks, 0.3)?;
-        // One ping is enough if every silent client is named like a member, and the list of connections shows no more silent
-        // members than pongs were missing. If it shows more, one of them has joined after the ping, and only seems silent.
+        // One ping is enough if every silent client is named like a member, and the list of
+        // connections shows no more silent members than pongs were missing. If it shows more, one
+        // of them has joined after the ping, and only seems silent.
         let is_explained = first.unknown.count == 0 && first.members.len() as u64 <= silent;
         if is_explained || first.unknown.refusal.is_some() {
             return Ok(first);
@@ -179,8 +184,8 @@ impl Observer<'_> {
         Ok(second)
     }
 
-    /// Pings, waits for this share of the time that is left, and lists the connections. Also returns the greatest number of
-    /// missing answers at any one lock.
+    /// Pings, waits for this share of the time that is left, and lists the connections. Also
+    /// returns the greatest number of missing answers at any one lock.
     fn find_silent(&mut self, locks: &[&Names], share: f32) -> Result<(Silence, u64)> {
         let pings = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Line)));
         let all = self.ping_all(&pings, self.time_left().mul_f32(share))?;
@@ -200,8 +205,8 @@ impl Observer<'_> {
         }
     }
 
-    /// Lists the members of one or more locks by the names of their connections. The name of a shared connection does not show
-    /// its locks, so its presence channel at each lock is checked.
+    /// Lists the members of one or more locks by the names of their connections. The name of a
+    /// shared connection does not show its locks, so its presence channel at each lock is checked.
     pub(super) fn connections(&mut self, locks: &[&Names]) -> Result<Connections> {
         let mut commands = self.server.commands(locks[0])?;
         commands.list_clients();

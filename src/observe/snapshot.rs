@@ -8,10 +8,12 @@ use crate::protocol::{State, wire};
 
 /// Who holds a name, and who waits for it.
 pub(super) struct Snapshot {
-    /// The holders in the order of their slots, those of the plain lock, and then the waiters in their order.
+    /// The holders in the order of their slots, those of the plain lock, and then the waiters in
+    /// their order.
     pub(super) members: Vec<Member>,
-    /// How many clients are silent and have no entry that identifies them. Silent clients at a slot with a known holder do not
-    /// count: they are waiters, which wait at several locks and would be counted more than once.
+    /// How many clients are silent and have no entry that identifies them. Silent clients at a slot
+    /// with a known holder do not count: they are waiters, which wait at several locks and would be
+    /// counted more than once.
     pub(super) silent: u64,
     /// Whether a slot has a holder or a period, or a silent client that may hold it.
     pub(super) may_hold_slot: bool,
@@ -20,7 +22,8 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Reads the answers of the plain lock, and those of the slots with their numbers. Slots that nobody uses may be missing.
+    /// Reads the answers of the plain lock, and those of the slots with their numbers. Slots that
+    /// nobody uses may be missing.
     ///
     /// Fails if the server could not say whether a holder is away.
     pub(super) fn new(shape: Shape, plain: &Answers, slots: &[(u32, &Answers)]) -> Result<Self> {
@@ -46,8 +49,9 @@ impl Snapshot {
             Shape::Lock | Shape::Semaphore(_) => {}
             Shape::Places(1) if of_plain.iter().any(Member::holds) => members.clear(),
             Shape::Places(_) => {
-                // In a job with limited concurrency, the holder of slot 0 also holds the lock with the name itself. Show it
-                // once, at slot 0. If that slot shows no holder, use the answer from the other lock.
+                // In a job with limited concurrency, the holder of slot 0 also holds the lock with
+                // the name itself. Show it once, at slot 0. If that slot shows no holder, use the
+                // answer from the other lock.
                 let holders: Vec<_> = of_plain.extract_if(.., |one| one.holds()).collect();
                 if let Some(first) = holders.into_iter().next()
                     && members.first().is_none_or(|member| member.slot != Some(0))
@@ -57,8 +61,8 @@ impl Snapshot {
             }
         }
         members.extend(of_plain);
-        // In a job with limited concurrency, the holder of slot 0 also holds the lock with the name itself. If it is silent at
-        // both, count it once.
+        // In a job with limited concurrency, the holder of slot 0 also holds the lock with the name
+        // itself. If it is silent at both, count it once.
         let is_twice = |slot: u32| shape.holds_plain_with(slot) && plain.hides_holder();
         let hidden: Vec<_> =
             hidden.iter().map(|(slot, _)| *slot).filter(|slot| !is_twice(*slot)).collect();
@@ -73,9 +77,9 @@ impl Snapshot {
     }
 }
 
-/// Whether `holder` holds only a semaphore's gate, and still waits for a permit. Clients of version 0.4.0 or older do not say
-/// so in their pong. Such a waiter is recognized by two signs: its pong lacks the field `client`, and its shared connection
-/// also answers at a slot.
+/// Whether `holder` holds only a semaphore's gate, and still waits for a permit. Clients of version
+/// 0.4.0 or older do not say so in their pong. Such a waiter is recognized by two signs: its pong
+/// lacks the field `client`, and its shared connection also answers at a slot.
 fn is_unmarked_waiter(holder: &Statement, slots: &[(u32, &Answers)]) -> bool {
     let connection = holder.pong.record.shared_id;
     let mut at_slots = slots.iter().flat_map(|(_, answers)| &answers.pongs);
@@ -98,7 +102,8 @@ mod tests {
     use super::*;
     use crate::observe::answers::tests::answers;
 
-    /// The state that is shown for the holder of the plain lock beside a full semaphore. Connection 7 waits at the slot.
+    /// The state that is shown for the holder of the plain lock beside a full semaphore. Connection
+    /// 7 waits at the slot.
     fn state_of_holder(fields: &str) -> State {
         let waiter = format!(r#""state":"waiting","link":"{:032x}""#, 7);
         let slot = answers(&[(1, r#""state":"held""#), (2, &waiter)]);

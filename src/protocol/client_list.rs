@@ -3,7 +3,8 @@
 use super::contender::{KnownBy, Suspect};
 use super::names::{Names, SHARED_PREFIX};
 
-/// The members of all locks in one reply to `CLIENT LIST`. They are sorted by name, so that each lock finds its own quickly.
+/// The members of all locks in one reply to `CLIENT LIST`. They are sorted by name, so that each
+/// lock finds its own quickly.
 #[derive(Debug, Default)]
 pub struct ClientList(Vec<ListedConnection>);
 
@@ -14,14 +15,16 @@ struct ListedConnection {
     account: Account,
 }
 
-/// The user and the database of a connection. Connections with the same account can write the same keys.
+/// The user and the database of a connection. Connections with the same account can write the same
+/// keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
     user: Option<Box<str>>,
     database: Option<u64>,
 }
 
-/// A connection whose name says that it is a member of a lock, or a shared connection, which may be one.
+/// A connection whose name says that it is a member of a lock, or a shared connection, which may be
+/// one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     /// The server's id of the connection, and what the connection's name says.
@@ -43,7 +46,8 @@ impl ClientList {
         let stem = names.legacy_client_name().unwrap_or(names.client_prefix());
         let named = self.with_prefix(stem).filter_map(|one| one.listed(names));
         let shared = self.with_prefix(SHARED_PREFIX).filter_map(|one| one.listed(names));
-        // A lock's name can begin like that of a shared connection, so both searches may find the same connection.
+        // A lock's name can begin like that of a shared connection, so both searches may find the
+        // same connection.
         let is_shared = |one: &Listed| one.suspect.is_shared();
         named.filter(|one| !is_shared(one)).chain(shared.filter(is_shared)).collect()
     }
@@ -64,7 +68,8 @@ impl ListedConnection {
     fn read(line: &str) -> Option<Self> {
         let field = |key| field_of(line, key);
         let name = field("name").filter(|name| Names::may_be_member(name))?;
-        // A reply to `CLIENT LIST ID` can include connections without subscriptions, which are not members.
+        // A reply to `CLIENT LIST ID` can include connections without subscriptions, which are not
+        // members.
         if !is_subscribed(line) {
             return None;
         }
@@ -79,7 +84,8 @@ impl ListedConnection {
     }
 }
 
-/// Reads the name of a connection. Only the exact names for this lock count, so members of other locks are safe.
+/// Reads the name of a connection. Only the exact names for this lock count, so members of other
+/// locks are safe.
 fn known_by(names: &Names, name: &str) -> Option<KnownBy> {
     match (names.member_of(name), Names::link_of(name)) {
         (Some(member), _) => Some(KnownBy::Member(member)),

@@ -1,19 +1,20 @@
-//! An observer's ping that only holders need to answer. Only the name of its response channel tells it from other pings, so
-//! members of earlier versions answer it like any other.
+//! An observer's ping that only holders need to answer. Only the name of its response channel tells
+//! it from other pings, so members of earlier versions answer it like any other.
 
 use super::id::HolderId;
 
-/// Identifies a ping that only holders need to answer: the highest 56 bits of the token, the number that names the channel for
-/// the answers. No other ping has this value there, because its token begins with the time.
+/// Identifies a ping that only holders need to answer: the highest 56 bits of the token, the number
+/// that names the channel for the answers. No other ping has this value there, because its token
+/// begins with the time.
 const MARK: u128 = 1 << 7;
-/// If many readers hold the lock, only a random sample of them answers a `HolderQuery`. On average the sample has at least this
-/// many readers.
+/// If many readers hold the lock, only a random sample of them answers a `HolderQuery`. On average
+/// the sample has at least this many readers.
 const SAMPLE: u64 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct HolderQuery {
-    /// Each reader that holds the lock answers with a probability of 1 in 2^`sample_bits`, so that many readers do not all
-    /// answer.
+    /// Each reader that holds the lock answers with a probability of 1 in 2^`sample_bits`, so that
+    /// many readers do not all answer.
     sample_bits: u8,
     random: u64,
 }

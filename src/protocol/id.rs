@@ -7,33 +7,39 @@ use std::time::Duration;
 
 use super::name::{Name, hex};
 
-/// The id of a member, for one attempt to get the lock: 128 bits, 32 lower-case hex digits on the wire.
+/// The id of a member, for one attempt to get the lock: 128 bits, 32 lower-case hex digits on the
+/// wire.
 ///
-/// The id begins with the time, like a UUIDv7, so ids sort by arrival. The second half has the [announced
-/// time](super::announced_in) and random bits.
-// With the alignment of 16 bytes that a u128 has, the states of a member would have 50 bytes more of padding.
+/// The id begins with the time, like a UUIDv7, so ids sort by arrival. The second half has the
+/// [announced time](super::announced_in) and random bits.
+// With the alignment of 16 bytes that a u128 has, the states of a member would have 50 bytes more
+// of padding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(Rust, packed(8))]
 pub struct HolderId(pub u128);
 
 impl HolderId {
-    /// The id that a leaving member puts in its `left` event in place of its own, if waiters must not take the lock
-    /// without a new ping and key check. No member has this id, so waiters remove nobody from their rosters. It is
-    /// lower than all real ids, so they still see that somebody ahead of them has left, and count the members sooner.
+    /// The id that a leaving member puts in its `left` event in place of its own, if waiters must
+    /// not take the lock without a new ping and key check. No member has this id, so waiters remove
+    /// nobody from their rosters. It is lower than all real ids, so they still see that somebody
+    /// ahead of them has left, and count the members sooner.
     ///
     /// cbindgen:ignore
     pub const NOBODY: Self = Self(0);
 
-    /// Returns a new id for this member that sorts right after `other`. Ids sort by the time in their first half, so only that
-    /// half changes. The second half, with the announced time and the random bits, stays.
+    /// Returns a new id for this member that sorts right after `other`. Ids sort by the time in
+    /// their first half, so only that half changes. The second half, with the announced time and
+    /// the random bits, stays.
     pub fn just_after(self, other: Self) -> Self {
         const RANDOM: u128 = (1 << 64) - 1;
         const FRACTION: u128 = 0xfff << 64;
         const LAST: u128 = u128::MAX >> 80;
-        // Add one to the time in `other`, which consists of milliseconds and a fraction. A plain addition is wrong if the
-        // fraction overflows, because the UUID's four version bits lie between the two.
+        // Add one to the time in `other`, which consists of milliseconds and a fraction. A plain
+        // addition is wrong if the fraction overflows, because the UUID's four version bits lie
+        // between the two.
         let carried = match (other.0 >> 80, other.0 & FRACTION) {
-            // `other` has the highest time that an id can hold. Keep that time: adding to it would wrap around to a low id.
+            // `other` has the highest time that an id can hold. Keep that time: adding to it would
+            // wrap around to a low id.
             (LAST, FRACTION) => other.0 & !RANDOM,
             (millis, FRACTION) => (millis + 1) << 80 | (other.0 >> 76 & 0xf) << 76,
             _ => (other.0 & !RANDOM) + (1 << 64),
@@ -101,13 +107,14 @@ impl fmt::Display for SharedConnectionId {
 pub struct Ticket(pub u64);
 
 impl Ticket {
-    /// Tickets are grouped in blocks of 16^`level` consecutive ones, and each block has a channel. Returns the number in the
-    /// channel name of the block that contains this ticket.
+    /// Tickets are grouped in blocks of 16^`level` consecutive ones, and each block has a channel.
+    /// Returns the number in the channel name of the block that contains this ticket.
     pub fn block(self, level: u64) -> Self {
         Self(level << 56 | self.0 >> (4 * level))
     }
 
-    /// All tickets are below this limit, because scripts on the server count in floating-point numbers.
+    /// All tickets are below this limit, because scripts on the server count in floating-point
+    /// numbers.
     pub(crate) const LIMIT: u64 = 1 << 52;
 
     /// Returns the ticket after this one.

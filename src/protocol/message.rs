@@ -27,7 +27,8 @@ pub enum State {
     Waiting,
     /// The member holds the lock.
     Held,
-    /// The member has sent its `UNSUBSCRIBE`. It still answers, because a probe may have counted it.
+    /// The member has sent its `UNSUBSCRIBE`. It still answers, because a probe may have counted
+    /// it.
     Leaving,
 }
 
@@ -40,8 +41,9 @@ pub struct Ping {
     pub asker: Asker,
     /// The members that have to answer.
     pub audience: Audience,
-    /// Whether the sender will leave soon, so that others must not rely on it. That is true of a reader that has too little time
-    /// to finish its reap scan, of a writer that only tries, and of a visitor from the line.
+    /// Whether the sender will leave soon, so that others must not rely on it. That is true of a
+    /// reader that has too little time to finish its reap scan, of a writer that only tries, and of
+    /// a visitor from the line.
     pub is_brief: bool,
 }
 
@@ -124,7 +126,8 @@ pub enum Standing {
 /// The state that a foreign member reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ForeignStanding {
-    /// The member holds the lock as a writer. To be safe, a member whose pong cannot be read counts as such a holder too.
+    /// The member holds the lock as a writer. To be safe, a member whose pong cannot be read counts
+    /// as such a holder too.
     Exclusive,
     /// The member holds together with other readers.
     Shared,
@@ -144,12 +147,14 @@ pub enum ChannelEvent {
     Turn,
 }
 
-/// A request that the server runs in one step: if a seat is free, it sends [`Come`] to the first waiter in the line.
+/// A request that the server runs in one step: if a seat is free, it sends [`Come`] to the first
+/// waiter in the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Call {
     /// Nobody is called if so many seats are taken.
     pub seats: u32,
-    /// The most waiters to call. The call stops at the caller's own ticket. With 0 the reply only names the first waiter.
+    /// The most waiters to call. The call stops at the caller's own ticket. With 0 the reply only
+    /// names the first waiter.
     pub count: u32,
     /// What the caller has just done.
     pub cause: Cause,
@@ -157,18 +162,22 @@ pub struct Call {
     pub come: Come,
 }
 
-/// Why a client sends a call, which brings the first waiter in the line to a free seat. That client is "the caller".
+/// Why a client sends a call, which brings the first waiter in the line to a free seat. That client
+/// is "the caller".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// The sender of the call has just entered the line. If the line has more than [`Cause::NEW_LINE`] waiters, the server brings
-    /// nobody to a seat, because the earlier waiters have already sent calls of their own.
+    /// The sender of the call has just entered the line. If the line has more than
+    /// [`Cause::NEW_LINE`] waiters, the server brings nobody to a seat, because the earlier waiters
+    /// have already sent calls of their own.
     Entered,
-    /// The caller has given up while it waited in the line. A call may just have chosen it, so it calls another waiter in its
-    /// place. That is skipped if the waiter with the previous ticket is still in the line, because that one comes first.
+    /// The caller has given up while it waited in the line. A call may just have chosen it, so it
+    /// calls another waiter in its place. That is skipped if the waiter with the previous ticket is
+    /// still in the line, because that one comes first.
     GaveUp,
-    /// The member that makes the call has just moved from the line to a seat. If no seat is free, the first waiter in the line is
-    /// still told [`Come::after`], the id that its own id has to exceed. Otherwise it could overtake this member, because the
-    /// call that later brings it to a seat may come from a member that does not know this id.
+    /// The member that makes the call has just moved from the line to a seat. If no seat is free,
+    /// the first waiter in the line is still told [`Come::after`], the id that its own id has to
+    /// exceed. Otherwise it could overtake this member, because the call that later brings it to a
+    /// seat may come from a member that does not know this id.
     Joined,
     /// Anything else.
     Other,
@@ -176,40 +185,44 @@ pub enum Cause {
 
 /// cbindgen:ignore
 impl Cause {
-    /// A waiter that enters the line has the first waiter called to a free seat only if the line is at most this long. In a
-    /// longer line, earlier waiters have done so already. The limit is above 1, because several waiters may enter an empty line
-    /// before any of their calls reaches the server.
+    /// A waiter that enters the line has the first waiter called to a free seat only if the line is
+    /// at most this long. In a longer line, earlier waiters have done so already. The limit is
+    /// above 1, because several waiters may enter an empty line before any of their calls reaches
+    /// the server.
     pub const NEW_LINE: u64 = 4;
 }
 
 /// The message that calls a waiter from the line to the lock channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Come {
-    /// The highest id among the writers that the caller knows. The called waiter joins with a higher id, to keep the order.
+    /// The highest id among the writers that the caller knows. The called waiter joins with a
+    /// higher id, to keep the order.
     pub after: HolderId,
-    /// Waiters that were called before and did not come. This call skips them, and so does the next waiter when it calls.
+    /// Waiters that were called before and did not come. This call skips them, and so does the next
+    /// waiter when it calls.
     pub passed: Option<Passed>,
 }
 
 /// cbindgen:ignore
 impl Come {
-    /// Used by a waiter that joins the lock channel without being called from the line. Its id need not be higher than any other,
-    /// and it knows of no waiters that have missed their call.
+    /// Used by a waiter that joins the lock channel without being called from the line. Its id need
+    /// not be higher than any other, and it knows of no waiters that have missed their call.
     pub const UNCALLED: Self = Self { after: HolderId(0), passed: None };
 }
 
 /// Waiters at the head of the line that were called and have not come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Passed {
-    /// The lowest ticket in the line at the time when these waiters failed to come. Calls skip them only as long as this is still
-    /// the lowest ticket.
+    /// The lowest ticket in the line at the time when these waiters failed to come. Calls skip them
+    /// only as long as this is still the lowest ticket.
     pub head: Ticket,
     /// The lowest ticket that may be called. Calls skip the waiters with lower tickets.
     pub until: Ticket,
 }
 
-/// The state of the counter of tickets. It is published to the line if some waiters have tickets from another counter, which was
-/// lost or is in another database. Such waiters might never be called.
+/// The state of the counter of tickets. It is published to the line if some waiters have tickets
+/// from another counter, which was lost or is in another database. Such waiters might never be
+/// called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Counter {
     /// The latest ticket.
@@ -221,7 +234,8 @@ pub struct Counter {
 /// What a [`Call`] has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Front {
-    /// The waiters in the line. `None` if the server has counted them wrongly, or refuses scripts for now.
+    /// The waiters in the line. `None` if the server has counted them wrongly, or refuses scripts
+    /// for now.
     pub length: Option<u32>,
     /// The seats that are taken.
     pub seated: u32,
@@ -234,7 +248,8 @@ pub struct Front {
 /// The waiters that a [`Call`] has called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Called {
-    /// The lowest ticket in the line. It is below `first` if the call has skipped waiters that did not come when called before.
+    /// The lowest ticket in the line. It is below `first` if the call has skipped waiters that did
+    /// not come when called before.
     pub head: Ticket,
     /// The lowest ticket that was called.
     pub first: Ticket,
@@ -247,14 +262,16 @@ pub struct Called {
 pub enum Count {
     /// The subscribers of the lock channel at the moment of the ping.
     Exact(u64),
-    /// Two counts from separate commands: the `PUBLISH` of the ping, and a `PUBSUB NUMSUB` right after it. They differ if a
-    /// client has subscribed by a pattern, or if a member came or left in between.
+    /// Two counts from separate commands: the `PUBLISH` of the ping, and a `PUBSUB NUMSUB` right
+    /// after it. They differ if a client has subscribed by a pattern, or if a member came or left
+    /// in between.
     Beside {
         /// The result of `PUBLISH`. It includes pattern subscribers.
         receivers: u64,
         /// The result of `PUBSUB NUMSUB`, a moment later: the subscribers of the lock channel.
         members: u64,
     },
-    /// The ping was published and counted in one step, but the count cannot be right. Valkey 9 can miscount subscribers.
+    /// The ping was published and counted in one step, but the count cannot be right. Valkey 9 can
+    /// miscount subscribers.
     Unknown,
 }

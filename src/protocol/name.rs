@@ -1,5 +1,5 @@
-//! One name on the wire. It is put together only when it is written, because an acquire needs many of
-//! them, each once.
+//! One name on the wire. It is put together only when it is written, because an acquire needs many
+//! of them, each once.
 
 use std::fmt;
 
@@ -10,7 +10,8 @@ pub struct Name<'a> {
     end: Suffix,
 }
 
-/// The last part of a name. It is appended to the first part, `Name::stem`, when the name is written.
+/// The last part of a name. It is appended to the first part, `Name::stem`, when the name is
+/// written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Suffix {
     Word(&'static str),
@@ -36,8 +37,8 @@ impl<'a> Name<'a> {
     }
 }
 
-/// Returns an id as 32 lower-case hex digits. `black_box` makes the bytes come from memory, which the compiler needs to turn the
-/// loop into a few vector instructions.
+/// Returns an id as 32 lower-case hex digits. `black_box` makes the bytes come from memory, which
+/// the compiler needs to turn the loop into a few vector instructions.
 pub(super) fn hex(id: u128) -> [u8; 32] {
     let (bytes, mut digits) = (std::hint::black_box(id.to_be_bytes()), [0; 32]);
     for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(bytes) {

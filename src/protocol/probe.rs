@@ -42,7 +42,8 @@ pub(super) struct Open {
     pub(super) members: u64,
     /// The members that have answered, sorted.
     pub(super) answered: Vec<MemberId>,
-    /// The members that have sent `left` since the ping came back, sorted. A later count may be lower by this many members.
+    /// The members that have sent `left` since the ping came back, sorted. A later count may be
+    /// lower by this many members.
     pub(super) left: Vec<MemberId>,
 }
 
@@ -60,7 +61,8 @@ impl Open {
     pub(super) fn heard(&mut self, now: Time, id: MemberId) {
         if let Err(at) = self.answered.binary_search(&id) {
             self.answered.insert(at, id);
-            // Each answer restarts the wait, so that the ping is not repeated while many members are still answering.
+            // Each answer restarts the wait, so that the ping is not repeated while many members
+            // are still answering.
             self.at = now;
         }
     }
@@ -77,8 +79,9 @@ impl Open {
         members + (self.left.len() as u64) < self.members
     }
 
-    /// Tells whether all missing answers are those of members that have sent `left` since the ping. Such answers can take long: a
-    /// member that has released its lock reads the ping only with its next acquire, or after a while.
+    /// Tells whether all missing answers are those of members that have sent `left` since the ping.
+    /// Such answers can take long: a member that has released its lock reads the ping only with its
+    /// next acquire, or after a while.
     pub(super) fn awaits_only_leavers(&self) -> bool {
         let silent = self.left.iter().filter(|id| self.answered.binary_search(id).is_err()).count();
         let heard = (self.answered.len() + silent) as u64;
@@ -96,7 +99,8 @@ impl Open {
     }
 }
 
-/// The hash is for the explorer (`tests/model`), which treats states that differ only in their times as the same state.
+/// The hash is for the explorer (`tests/model`), which treats states that differ only in their
+/// times as the same state.
 impl Hash for Probe {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         match self {

@@ -1,4 +1,5 @@
-//! What one member knows of the others. Their messages update it in the order in which the server delivers them.
+//! What one member knows of the others. Their messages update it in the order in which the server
+//! delivers them.
 
 use super::id::MemberId;
 use super::message::{ForeignStanding, Mode, Standing, State};
@@ -8,9 +9,11 @@ use super::message::{ForeignStanding, Mode, Standing, State};
 pub(super) enum Blocked {
     /// The member need not wait: no member that excludes it holds the lock or comes first.
     No,
-    /// Another member holds the lock or comes first, so this one has to wait. It may stay on the lock channel meanwhile.
+    /// Another member holds the lock or comes first, so this one has to wait. It may stay on the
+    /// lock channel meanwhile.
     Yes,
-    /// A foreign writer is ahead. It cannot take the lock while the waiter is on the lock channel. So the waiter has to back off.
+    /// A foreign writer is ahead. It cannot take the lock while the waiter is on the lock channel.
+    /// So the waiter has to back off.
     ByForeign,
 }
 
@@ -18,11 +21,12 @@ pub(super) enum Blocked {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Roster {
     entries: Vec<(MemberId, Standing)>,
-    /// The members whose clocks are ahead of this host's. An id contains its member's time of arrival, so these ids make them
-    /// seem to have come later than they did. Each pair is such an id, and one corrected to this host's clock.
+    /// The members whose clocks are ahead of this host's. An id contains its member's time of
+    /// arrival, so these ids make them seem to have come later than they did. Each pair is such an
+    /// id, and one corrected to this host's clock.
     early: Vec<(MemberId, MemberId)>,
-    /// The foreign readers that cannot be holders, because they came while a writer was on the lock channel. Their pongs look
-    /// like a holder's, but this member need not wait for them.
+    /// The foreign readers that cannot be holders, because they came while a writer was on the lock
+    /// channel. Their pongs look like a holder's, but this member need not wait for them.
     refused: Vec<MemberId>,
 }
 
@@ -48,23 +52,26 @@ impl Roster {
         self.foreign_readers().any(|id| !self.refused.contains(id))
     }
 
-    /// Records that the foreign readers that are not in `early` do not hold the lock. `early` has those that answered the
-    /// previous ping too. A foreign reader answers alike whether it holds or waits, but one that waits soon leaves.
+    /// Records that the foreign readers that are not in `early` do not hold the lock. `early` has
+    /// those that answered the previous ping too. A foreign reader answers alike whether it holds
+    /// or waits, but one that waits soon leaves.
     pub(super) fn refuse_readers_except(&mut self, early: &[MemberId]) {
         let late = |id: &&MemberId| !early.contains(id);
         self.refused = self.foreign_readers().filter(late).cloned().collect();
     }
 
-    /// Records a member whose clock is ahead of this host's. Ids begin with the time and decide the order of the waiters, so that
-    /// member seems to have come later than it did. `by_our_clock` is an id with its time of arrival by this host's clock.
+    /// Records a member whose clock is ahead of this host's. Ids begin with the time and decide the
+    /// order of the waiters, so that member seems to have come later than it did. `by_our_clock` is
+    /// an id with its time of arrival by this host's clock.
     pub(super) fn note_early(&mut self, id: MemberId, by_our_clock: MemberId) {
         if !self.early.iter().any(|(known, _)| *known == id) {
             self.early.push((id, by_our_clock));
         }
     }
 
-    /// Returns an id that shows when the member arrived by this host's clock. Ids begin with the time, so that is the member's
-    /// own id, unless `note_early` has recorded a replacement because the member's clock is ahead.
+    /// Returns an id that shows when the member arrived by this host's clock. Ids begin with the
+    /// time, so that is the member's own id, unless `note_early` has recorded a replacement because
+    /// the member's clock is ahead.
     fn stamp<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
         self.early.iter().find(|(known, _)| known == id).map_or(id, |(_, stamp)| stamp)
     }
@@ -80,8 +87,9 @@ impl Roster {
         self.entries.iter().filter(|(_, standing)| !reads(standing)).count()
     }
 
-    /// Records a member. A portalock member only ever changes from waiting to held, because each acquire has its own id. So a
-    /// message about a member that is known to hold brings nothing newer, and is ignored.
+    /// Records a member. A portalock member only ever changes from waiting to held, because each
+    /// acquire has its own id. So a message about a member that is known to hold brings nothing
+    /// newer, and is ignored.
     pub(super) fn note(&mut self, id: MemberId, standing: Standing) {
         match self.entries.binary_search_by(|(known, _)| known.cmp(&id)) {
             Ok(at) if is_held(&self.entries[at].1) => {}
@@ -90,7 +98,8 @@ impl Roster {
         }
     }
 
-    /// Records a member, even if the known record is newer. Only `Mutant::PingOverwritesPong` uses this.
+    /// Records a member, even if the known record is newer. Only `Mutant::PingOverwritesPong` uses
+    /// this.
     pub(super) fn overwrite(&mut self, id: MemberId, standing: Standing) {
         self.remove(&id);
         self.note(id, standing);
@@ -121,9 +130,10 @@ impl Roster {
         self.blocked_by(|id| id, me, mode)
     }
 
-    /// Tells whether a waiter on the same shared connection, which has not joined the lock channel, has to wait for another
-    /// member. Ids begin with a time, and the lower id goes first. A member whose clock is ahead has too high an id, so the
-    /// waiter would overtake it. Such a member is therefore ranked by when it arrived, by this host's clock.
+    /// Tells whether a waiter on the same shared connection, which has not joined the lock channel,
+    /// has to wait for another member. Ids begin with a time, and the lower id goes first. A member
+    /// whose clock is ahead has too high an id, so the waiter would overtake it. Such a member is
+    /// therefore ranked by when it arrived, by this host's clock.
     pub(super) fn blocks_successor(&self, me: &MemberId, mode: Mode) -> bool {
         self.blocked_by(|id| self.stamp(id), me, mode) != Blocked::No
     }
@@ -172,17 +182,19 @@ fn is_held(standing: &Standing) -> bool {
     matches!(standing, Standing::Queue { state: State::Held, .. })
 }
 
-/// Tells whether `me`, which wants the lock in `mode`, has to wait for the member `id`. Unless both are readers, it waits for a
-/// holder, and for a waiter with a lower id. Foreign members say less about their state, and have their own cases. These are
-/// rules 4 and 7 of `docs/internals/safety.md`.
+/// Tells whether `me`, which wants the lock in `mode`, has to wait for the member `id`. Unless both
+/// are readers, it waits for a holder, and for a waiter with a lower id. Foreign members say less
+/// about their state, and have their own cases. These are rules 4 and 7 of
+/// `docs/internals/safety.md`.
 fn stands_before(id: &MemberId, standing: &Standing, me: &MemberId, mode: Mode) -> Blocked {
     let (before, blocked) = match *standing {
         Standing::Queue { wants, .. } if wants.admits(mode) => (false, Blocked::No),
         Standing::Queue { state: State::Held, .. } => (true, Blocked::Yes),
         Standing::Queue { state: State::Waiting, .. } => (id < me, Blocked::Yes),
         Standing::Queue { state: State::Leaving, .. } => (false, Blocked::No),
-        // A foreign reader may already hold the lock, so a writer has to wait for it. The writer need not back off: while it
-        // waits on the lock channel, portalocker lets no new readers in.
+        // A foreign reader may already hold the lock, so a writer has to wait for it. The writer
+        // need not back off: while it waits on the lock channel, portalocker lets no new readers
+        // in.
         Standing::Foreign(ForeignStanding::Shared) => (mode == Mode::Exclusive, Blocked::Yes),
         Standing::Foreign(ForeignStanding::Exclusive) => (true, Blocked::ByForeign),
         Standing::Foreign(ForeignStanding::Pending { elected }) => {

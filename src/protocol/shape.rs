@@ -1,4 +1,5 @@
-//! What a name stands for, and of which ordinary locks it consists. Acquires and observers both use this file, so they agree.
+//! What a name stands for, and of which ordinary locks it consists. Acquires and observers both use
+//! this file, so they agree.
 
 use std::fmt;
 
@@ -29,9 +30,11 @@ pub enum Role {
     Plain,
     /// The lock of one permit or place. These locks alone limit the holders.
     Slot(u32),
-    /// The lock that all holders of this shape hold as readers. Its name tells others the number of slots.
+    /// The lock that all holders of this shape hold as readers. Its name tells others the number of
+    /// slots.
     Size(Shape),
-    /// The lock that clients hold as readers while they look for a free slot. It gives them no permit.
+    /// The lock that clients hold as readers while they look for a free slot. It gives them no
+    /// permit.
     Lobby,
 }
 
@@ -42,13 +45,15 @@ impl Shape {
         all.filter(|shape| shape.size().is_some())
     }
 
-    /// Returns the shape that stands for a name whose holders disagree: the one with the most slots.
+    /// Returns the shape that stands for a name whose holders disagree: the one with the most
+    /// slots.
     pub fn greatest(shapes: impl IntoIterator<Item = Self>) -> Option<Self> {
         shapes.into_iter().max_by_key(|shape| (shape.slots(), matches!(shape, Self::Places(_))))
     }
 
-    /// Works out the shape from the inner locks that are in use. `size` is the greatest [`Role::Size`] among them, `slots` is the
-    /// highest slot's number plus 1, and `has_plain` says whether the plain lock is among them.
+    /// Works out the shape from the inner locks that are in use. `size` is the greatest
+    /// [`Role::Size`] among them, `slots` is the highest slot's number plus 1, and `has_plain` says
+    /// whether the plain lock is among them.
     pub fn in_use(size: Option<Self>, slots: u32, has_plain: bool) -> Self {
         match size {
             Some(Self::Places(places)) => Self::Places(places.max(slots)),
@@ -67,7 +72,8 @@ impl Shape {
         }
     }
 
-    /// Returns the lock whose name tells the number of slots. A job with a single place has none: users see it as a plain lock.
+    /// Returns the lock whose name tells the number of slots. A job with a single place has none:
+    /// users see it as a plain lock.
     pub fn size(self) -> Option<Role> {
         (!matches!(self, Self::Lock | Self::Places(1))).then_some(Role::Size(self))
     }
@@ -79,7 +85,8 @@ impl Shape {
 }
 
 impl Role {
-    /// Returns the other locks that a holder of this one may hold exclusively, and that then have periods of their own.
+    /// Returns the other locks that a holder of this one may hold exclusively, and that then have
+    /// periods of their own.
     pub fn companions(self) -> Vec<Self> {
         match self {
             Self::Plain => vec![Self::Slot(0)],
@@ -92,8 +99,8 @@ impl Role {
         }
     }
 
-    /// Returns the lock with this role under the name of `plain`. In a cluster all of them are in one hash slot, so that one
-    /// command can count them.
+    /// Returns the lock with this role under the name of `plain`. In a cluster all of them are in
+    /// one hash slot, so that one command can count them.
     pub fn under(self, plain: &Names) -> Result<Names, InnerNameError> {
         if self == Self::Plain {
             return Ok(plain.clone());
@@ -106,8 +113,9 @@ impl Role {
         Ok(names)
     }
 
-    /// Returns the channel of the lock that has this role under the name `plain`. Unlike [`under`](Self::under), it does not
-    /// check that the result is a valid name in the same hash slot.
+    /// Returns the channel of the lock that has this role under the name `plain`. Unlike
+    /// [`under`](Self::under), it does not check that the result is a valid name in the same hash
+    /// slot.
     pub fn channel_under(self, plain: &Names) -> String {
         let mut channel = String::new();
         self.write_channel(plain, &mut channel);
@@ -124,7 +132,8 @@ impl Role {
         }
     }
 
-    /// Returns the key with the writer's entries for this inner lock. No hash tag is added: in a cluster the channel has one.
+    /// Returns the key with the writer's entries for this inner lock. No hash tag is added: in a
+    /// cluster the channel has one.
     pub fn key_under(self, plain: &Names) -> String {
         self.channel_under(plain) + "-lock-hold"
     }

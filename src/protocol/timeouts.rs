@@ -57,7 +57,8 @@ impl HoldTimeouts {
         }
     }
 
-    /// Returns the longest time after a confirmation for which a lock still counts as held. `None` if health checks are off.
+    /// Returns the longest time after a confirmation for which a lock still counts as held. `None`
+    /// if health checks are off.
     pub fn believed_for(self) -> Option<Duration> {
         match self {
             Self::Session { timeout, .. } => Some(timeout),
@@ -81,9 +82,10 @@ impl HoldTimeouts {
         self.write(id, 0, DIGITS)
     }
 
-    /// Writes the announced time into an id, like [`announce_in`](Self::announce_in), and marks the member as one that never has
-    /// a reservation. The id's time is a number and a power of ten, and the mark is that the number has one digit less than would
-    /// fit. [`reserved_in`] recognises that.
+    /// Writes the announced time into an id, like [`announce_in`](Self::announce_in), and marks the
+    /// member as one that never has a reservation. The id's time is a number and a power of ten,
+    /// and the mark is that the number has one digit less than would fit. [`reserved_in`]
+    /// recognises that.
     pub fn announce_unreserved_in(self, id: u128) -> u128 {
         self.write(id, 1, FEW_DIGITS)
     }
@@ -99,18 +101,19 @@ impl HoldTimeouts {
     }
 }
 
-/// A member's announced time takes 20 bits of its id: a hex digit that marks such ids (`MARK`), a decimal exponent, and the
-/// digits of the time in milliseconds.
+/// A member's announced time takes 20 bits of its id: a hex digit that marks such ids (`MARK`), a
+/// decimal exponent, and the digits of the time in milliseconds.
 const FIELD: u128 = 0xf_ffff;
 const FIELD_AT: u32 = 44;
-/// The hex digit which shows that an id contains an announced time. Other ids are plain UUIDs. They cannot be confused with it,
-/// because a UUID has its variant digit in this place, which is 8 to b.
+/// The hex digit which shows that an id contains an announced time. Other ids are plain UUIDs. They
+/// cannot be confused with it, because a UUID has its variant digit in this place, which is 8 to b.
 const MARK: u128 = 0xe;
 const EXPONENT: u128 = 0x7;
 const DIGITS: u128 = 0x1fff;
-/// An id stores its announced time as digits × 10^exponent milliseconds. Normally the exponent is the lowest that fits, so with
-/// an exponent above 0 the digits exceed this value. That leaves one form unused: an exponent above 0 with digits up to this
-/// value. `announce_unreserved_in` writes that form to show that the member has no reservation.
+/// An id stores its announced time as digits × 10^exponent milliseconds. Normally the exponent is
+/// the lowest that fits, so with an exponent above 0 the digits exceed this value. That leaves one
+/// form unused: an exponent above 0 with digits up to this value. `announce_unreserved_in` writes
+/// that form to show that the member has no reservation.
 const FEW_DIGITS: u128 = DIGITS / 10;
 
 /// Returns the silence that the member or shared connection with this id announces.
@@ -118,21 +121,24 @@ pub fn announced_in(id: u128) -> Option<Duration> {
     announced_by(id >> FIELD_AT & FIELD)
 }
 
-/// Like [`announced_in`], but `None` if the id says that its member has no reservation. Ids of earlier versions never say so.
+/// Like [`announced_in`], but `None` if the id says that its member has no reservation. Ids of
+/// earlier versions never say so.
 pub fn reserved_in(id: u128) -> Option<Duration> {
     let field = id >> FIELD_AT & FIELD;
     let reserves = field >> 13 & EXPONENT == 0 || field & DIGITS > FEW_DIGITS;
     if reserves { announced_by(field) } else { None }
 }
 
-/// Decodes a member's announced time from `field`, the hex digits 17 to 21 of its id. `None` if those digits announce nothing.
-/// Among members with a reservation, a greater `field` means a longer time, so their fields can be compared without decoding.
+/// Decodes a member's announced time from `field`, the hex digits 17 to 21 of its id. `None` if
+/// those digits announce nothing. Among members with a reservation, a greater `field` means a
+/// longer time, so their fields can be compared without decoding.
 pub fn announced_by(field: u128) -> Option<Duration> {
     let millis = (field & DIGITS) as u64 * 10_u64.pow((field >> 13 & EXPONENT) as u32);
     (field >> 16 == MARK).then(|| Duration::from_millis(millis))
 }
 
-/// Returns by how much two clocks can differ after `span`, if one is 1 % fast and the other 1 % slow.
+/// Returns by how much two clocks can differ after `span`, if one is 1 % fast and the other 1 %
+/// slow.
 pub fn drift_in(span: Duration) -> Duration {
     span / 48
 }

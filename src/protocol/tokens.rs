@@ -9,7 +9,8 @@ pub enum Tokens {
     Counted,
     /// From the counter and the server's clock.
     Timed {
-        /// How long the server keeps the counter after its latest token. With zero the counter never expires.
+        /// How long the server keeps the counter after its latest token. With zero the counter
+        /// never expires.
         expiry: Duration,
     },
 }

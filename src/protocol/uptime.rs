@@ -3,9 +3,10 @@
 use std::ops::{Add, AddAssign};
 use std::time::Duration;
 
-/// A moment on the clock that goes on while the machine is suspended. Deadlines use it, because the other members go on counting
-/// a suspended holder's silence. An `Instant` and a contender's [`Time`](super::Time) stand still then, so a deadline that
-/// counted from one of them would come too late. This type keeps them apart:
+/// A moment on the clock that goes on while the machine is suspended. Deadlines use it, because the
+/// other members go on counting a suspended holder's silence. An `Instant` and a contender's
+/// [`Time`](super::Time) stand still then, so a deadline that counted from one of them would come
+/// too late. This type keeps them apart:
 ///
 /// ```compile_fail,E0308
 /// # use portalock::protocol::{Deadline, HoldTimeouts, Time};

@@ -37,7 +37,8 @@ pub enum Term {
 #[derive(Debug)]
 pub struct Election {
     lock: Arc<Lock>,
-    /// A clone of the client with an event queue of its own, which only the election's thread reads.
+    /// A clone of the client with an event queue of its own, which only the election's thread
+    /// reads.
     client: Client,
     thread: ThreadId,
     /// Becomes ready when the election's thread ends.
@@ -45,11 +46,12 @@ pub struct Election {
 }
 
 impl Client {
-    /// Campaigns for the lead, which is the lock with this name, and returns at once. After each loss it campaigns
-    /// again. `wait` limits each campaign; usually it is [`Wait::Forever`]. The label of the options is what
-    /// [watchers](Self::watch_leader) see.
+    /// Campaigns for the lead, which is the lock with this name, and returns at once. After each
+    /// loss it campaigns again. `wait` limits each campaign; usually it is [`Wait::Forever`]. The
+    /// label of the options is what [watchers](Self::watch_leader) see.
     ///
-    /// `tell` runs on a thread of the election. It should return soon: the end of a term is told only after that.
+    /// `tell` runs on a thread of the election. It should return soon: the end of a term is told
+    /// only after that.
     ///
     /// # Errors
     /// * `Invalid`: the mode of the options is shared.
@@ -64,12 +66,14 @@ impl Client {
         if options.mode == Mode::Shared {
             return Err(Error::new(Status::Invalid, "an election has no shared mode"));
         }
-        // Use a separate event queue. A callback would have to wait for the callbacks of all other locks, and the program's own
-        // queue must not get events of a lock that the program does not know.
+        // Use a separate event queue. A callback would have to wait for the callbacks of all other
+        // locks, and the program's own queue must not get events of a lock that the program does
+        // not know.
         let client = self.without_events();
         let lock = Arc::new(client.lock(name, options)?);
         client.event_descriptor()?;
-        // Start the keep-alive thread now, so that a lack of threads fails this call and not the campaign later.
+        // Start the keep-alive thread now, so that a lack of threads fails this call and not the
+        // campaign later.
         KeepAlive::get()?;
         let ((end, ended), (start, started)) = (Oneshot::with_sender(), Oneshot::with_sender());
         let candidate = Candidate { lock: lock.clone(), client: client.clone(), wait };
@@ -93,9 +97,10 @@ impl Election {
         self.lock.is_held()
     }
 
-    /// Stops campaigning, and gives up the lead if this candidate has it. Waits until the election's callback has been told and
-    /// the lock is released. To avoid a deadlock, it does not wait if it is called from that callback, or from another callback
-    /// that the election's callback is waiting for.
+    /// Stops campaigning, and gives up the lead if this candidate has it. Waits until the
+    /// election's callback has been told and the lock is released. To avoid a deadlock, it does not
+    /// wait if it is called from that callback, or from another callback that the election's
+    /// callback is waiting for.
     pub fn resign(&self) {
         if self.lock.check_process().is_err() {
             return;
@@ -130,8 +135,9 @@ impl Candidate {
             news = match news {
                 Ok(EventKind::Acquired(Ok(()))) => {
                     let token = self.lock.fencing_token();
-                    // The lock may have been lost again since the grant. Then the program is not told that it leads, and the
-                    // period of `hold_at_least` is removed, because no work was done under the lock.
+                    // The lock may have been lost again since the grant. Then the program is not
+                    // told that it leads, and the period of `hold_at_least` is removed, because no
+                    // work was done under the lock.
                     if self.lock.holder_id().is_some() {
                         leads = true;
                         tell(&Term::Began { token });
@@ -160,8 +166,9 @@ impl Candidate {
             tell(&Term::Resigned);
             let _ = self.lock.release_wait(RESIGN_TIMEOUT);
         } else {
-            // The lock may have been granted just as the candidate resigned. Then end the period that began with the grant, or it
-            // would keep other candidates out although this one has never led.
+            // The lock may have been granted just as the candidate resigned. Then end the period
+            // that began with the grant, or it would keep other candidates out although this one
+            // has never led.
             self.lock.close_unused();
         }
     }

@@ -14,28 +14,34 @@ use crate::protocol::{Mode, Names};
 /// The most names that a lock set can have.
 pub const MAX_SET_NAMES: usize = 256;
 
-/// A set with up to this many names has a connection for each, as single locks do, so that Python's portalocker can reap its
-/// members. Larger sets share a connection, which portalocker cannot reap.
+/// A set with up to this many names has a connection for each, as single locks do, so that Python's
+/// portalocker can reap its members. Larger sets share a connection, which portalocker cannot reap.
 const FEW_NAMES: usize = 4;
-/// How many locks a set asks for at once after a wait. Few, because it gives up the later ones whenever it has to wait again.
+/// How many locks a set asks for at once after a wait. Few, because it gives up the later ones
+/// whenever it has to wait again.
 const AFTER_WAIT: usize = 4;
-/// How long a set waits before it starts over, after it has given up all its locks because one could not use the server.
+/// How long a set waits before it starts over, after it has given up all its locks because one
+/// could not use the server.
 const PAUSE: Duration = Duration::from_millis(250);
-/// How long a set that does not wait pauses before it asks again for a lock that a rival set may be about to give up.
+/// How long a set that does not wait pauses before it asks again for a lock that a rival set may be
+/// about to give up.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 impl Client {
-    /// Makes a lock object that holds all these locks or none. Sends nothing to the server. A repeated name counts
-    /// once, in the stronger mode. Each lock gets the options, and the timeout of an acquire is for all together.
+    /// Makes a lock object that holds all these locks or none. Sends nothing to the server. A
+    /// repeated name counts once, in the stronger mode. Each lock gets the options, and the timeout
+    /// of an acquire is for all together.
     ///
-    /// Sets never deadlock with each other, and do not starve. The loss of one lock is the loss of the set; the
-    /// others stay taken during the grace. The name of the object is the first name in the order of their bytes.
+    /// Sets never deadlock with each other, and do not starve. The loss of one lock is the loss of
+    /// the set; the others stay taken during the grace. The name of the object is the first name in
+    /// the order of their bytes.
     ///
     /// Sets of more than four names share a connection, as with
     /// [`shared_connection`](crate::ClientOptions::shared_connection).
     ///
     /// # Errors
-    /// * `Invalid`: there is no name, or more than [`MAX_SET_NAMES`], or the mode of the options is shared.
+    /// * `Invalid`: there is no name, or more than [`MAX_SET_NAMES`], or the mode of the options is
+    ///   shared.
     /// * As [`lock`](Self::lock).
     pub fn lock_set<N: AsRef<str>>(
         &self,
@@ -48,7 +54,8 @@ impl Client {
         if options.mode == Mode::Shared {
             return invalid("a lock set has a mode for each name, not in its options".into());
         }
-        // The map sorts the names. All clients take the locks in that order, so sets cannot deadlock.
+        // The map sorts the names. All clients take the locks in that order, so sets cannot
+        // deadlock.
         let mut modes = BTreeMap::new();
         for (name, mode) in locks {
             // Check the name before copying it, because copying a huge name takes long.
@@ -90,18 +97,20 @@ pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions) -> Plan {
     })
 }
 
-/// The recipe of a lock set. It asks for many locks at once, but while it waits for one, it keeps only the locks before that one.
-/// Holding later ones could deadlock with another set.
+/// The recipe of a lock set. It asks for many locks at once, but while it waits for one, it keeps
+/// only the locks before that one. Holding later ones could deadlock with another set.
 struct InOrder {
     count: usize,
-    /// The set asks for several of its locks at once. If one is neither granted nor known to be taken within this time, the set
-    /// gives up the locks that follow it in the set's order, to avoid a deadlock. For the same time after its timeout, the set
-    /// still takes locks that are free.
+    /// The set asks for several of its locks at once. If one is neither granted nor known to be
+    /// taken within this time, the set gives up the locks that follow it in the set's order, to
+    /// avoid a deadlock. For the same time after its timeout, the set still takes locks that are
+    /// free.
     patience: Duration,
     fails_when_locked: bool,
     step: Step,
-    /// Until when a set that does not wait asks again for a refused lock. Two sets can each hold a lock that the other needs, and
-    /// without a retry both would fail. By this time, a rival that has failed has given up its locks.
+    /// Until when a set that does not wait asks again for a refused lock. Two sets can each hold a
+    /// lock that the other needs, and without a retry both would fail. By this time, a rival that
+    /// has failed has given up its locks.
     insists_until: Option<Instant>,
 }
 
@@ -110,8 +119,8 @@ enum Step {
     Taking(Batch),
     /// The lock with this number cannot use its server. The set holds nothing until it can.
     Stalled(usize),
-    /// A set that does not wait was refused the lock with this index. It keeps the locks before that one, and asks again at this
-    /// time, because a rival set may be about to give the lock up.
+    /// A set that does not wait was refused the lock with this index. It keeps the locks before
+    /// that one, and asks again at this time, because a rival set may be about to give the lock up.
     Insisting(usize, Instant),
     /// The set holds nothing, and starts over at this time.
     Resting(Instant),
@@ -120,10 +129,12 @@ enum Step {
 /// The locks that the set asks for at once. It holds all locks before them.
 struct Batch {
     range: Range<usize>,
-    /// The first lock that the set does not hold yet, and since when the set has been waiting for it.
+    /// The first lock that the set does not hold yet, and since when the set has been waiting for
+    /// it.
     next: usize,
     since: Instant,
-    /// How many locks the next batch has. After a wait the batches start small and double, so that few joins are wasted.
+    /// How many locks the next batch has. After a wait the batches start small and double, so that
+    /// few joins are wasted.
     next_size: usize,
 }
 
@@ -154,8 +165,8 @@ impl Recipe for InOrder {
                     for part in 0..self.count {
                         parts.take_met(part);
                     }
-                    // A set that does not wait takes its first lock alone. Otherwise two equal sets could take half each, and
-                    // both fail.
+                    // A set that does not wait takes its first lock alone. Otherwise two equal sets
+                    // could take half each, and both fail.
                     let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
                     let size = if is_try { 1 } else { self.count };
                     Step::Taking(Batch::new(0..size, self.count, now))
@@ -204,15 +215,16 @@ impl Batch {
         Self { next: range.start, range, since: now, next_size }
     }
 
-    /// How long to keep asking for a lock that was just refused. Its holder may be another lock set that has failed too, because
-    /// of this one, and is about to release it. The time grows with how long the refusal took, which shows how slow that set's
-    /// connection is. It is at most `patience`.
+    /// How long to keep asking for a lock that was just refused. Its holder may be another lock set
+    /// that has failed too, because of this one, and is about to release it. The time grows with
+    /// how long the refusal took, which shows how slow that set's connection is. It is at most
+    /// `patience`.
     fn rivals_time(&self, patience: Duration, now: Instant) -> Duration {
         patience.min(ASK_AGAIN * 5 + now.saturating_duration_since(self.since) * 3)
     }
 
-    /// Returns the next group of the set's locks to ask for at once, after all locks of this group are held. Fails if the
-    /// acquire's timeout has passed by more than `overtime`.
+    /// Returns the next group of the set's locks to ask for at once, after all locks of this group
+    /// are held. Fails if the acquire's timeout has passed by more than `overtime`.
     fn following(
         &self,
         count: usize,
@@ -228,7 +240,8 @@ impl Batch {
         Ok(Self::new(self.next..count.min(self.next + self.next_size), self.next_size * 2, now))
     }
 
-    /// Continues the acquire of each lock in the batch. If one cannot use its server, gives up all others and returns its number.
+    /// Continues the acquire of each lock in the batch. If one cannot use its server, gives up all
+    /// others and returns its number.
     fn take(
         &mut self,
         parts: &mut dyn Parts,
@@ -253,14 +266,15 @@ impl Batch {
                     return Ok(Some(at));
                 }
                 Ok(false) if part.is_queued || part.is_stalled() => self.cut(parts, at + 1),
-                // For too long, this lock has been neither granted nor found taken, so one of its members may be silent. Give up
-                // the locks that follow it in the set's order: holding them during a long wait could deadlock with another set.
+                // For too long, this lock has been neither granted nor found taken, so one of its
+                // members may be silent. Give up the locks that follow it in the set's order:
+                // holding them during a long wait could deadlock with another set.
                 Ok(false) if is_next && parts.is_due(self.since + patience) => {
                     self.range.start = at;
                     self.cut(parts, at + 1);
                 }
-                // This lock has no connection yet. Do not begin to acquire the later locks of the set until it has one, or each
-                // of them would look up the server's address too.
+                // This lock has no connection yet. Do not begin to acquire the later locks of the
+                // set until it has one, or each of them would look up the server's address too.
                 Ok(false) if parts.connection(at).is_none() => break,
                 Ok(false) => {}
                 Err(error)
@@ -268,12 +282,13 @@ impl Batch {
                 {
                     return Err(error);
                 }
-                // Go on without this lock and the later ones, and try it again once all earlier ones are held. Another lock set,
-                // which also tries several locks at once, may have had it only for a moment.
+                // Go on without this lock and the later ones, and try it again once all earlier
+                // ones are held. Another lock set, which also tries several locks at once, may have
+                // had it only for a moment.
                 Err(_) => {
-                    // Forget that other sets have asked for this lock while this set was on its channel. A set retries a refused
-                    // lock (`insists_until`) only if it may have blocked a rival. Here the lock's holder blocked them, not this
-                    // set.
+                    // Forget that other sets have asked for this lock while this set was on its
+                    // channel. A set retries a refused lock (`insists_until`) only if it may have
+                    // blocked a rival. Here the lock's holder blocked them, not this set.
                     parts.take_met(at);
                     self.cut(parts, at);
                 }

@@ -11,7 +11,8 @@ use crate::redis::transport::Location;
 /// How long connecting to one node, and its answers, may take.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
-/// The default of `cluster-node-timeout` in Redis. The client assumes it if a node does not report its own setting.
+/// The default of `cluster-node-timeout` in Redis. The client assumes it if a node does not report
+/// its own setting.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The answers of one node about the whole cluster.
@@ -21,7 +22,8 @@ pub(super) struct ClusterReport {
     pub(super) ranges: Vec<(SlotRange, Vec<(String, Location)>)>,
 }
 
-/// Asks a node which master serves which slots. Fails unless the node reports that the cluster is up.
+/// Asks a node which master serves which slots. Fails unless the node reports that the cluster is
+/// up.
 pub(super) fn ask_slots(node: &Server) -> Result<Vec<SlotRange>> {
     BlockingConnection::connect_and_run(node, PATIENCE, |mut connection| {
         let told = ask_report(&mut connection)?;
@@ -72,8 +74,8 @@ pub(super) fn ask_report(connection: &mut BlockingConnection) -> Result<ClusterR
     Ok(ClusterReport { is_up, ranges })
 }
 
-/// Reads `[first, last, [host, port, id, …], replicas…]`. A node that does not know its own host leaves it out, and the host of
-/// `asked` is used instead.
+/// Reads `[first, last, [host, port, id, …], replicas…]`. A node that does not know its own host
+/// leaves it out, and the host of `asked` is used instead.
 fn read_range(range: &Reply, asked: &Server) -> Option<(SlotRange, Vec<(String, Location)>)> {
     let Reply::Items(parts) = range else { return None };
     let [Reply::Number(first), Reply::Number(last), master, replicas @ ..] = parts.as_slice()

@@ -19,7 +19,8 @@ pub(crate) struct Layout {
     pub(crate) is_up: bool,
     /// The node that was asked.
     pub(crate) asked: String,
-    /// The node's error if it refuses `CLUSTER NODES`. Nodes that serve no slots may then be missing from `members`.
+    /// The node's error if it refuses `CLUSTER NODES`. Nodes that serve no slots may then be
+    /// missing from `members`.
     pub(crate) list_refusal: Option<String>,
     ranges: Vec<SlotRange>,
 }
@@ -45,13 +46,14 @@ pub(crate) enum Role {
 pub(crate) struct ViewDifference {
     /// Whether the node reports that the cluster is up.
     pub(crate) is_up: bool,
-    /// The number of cluster slots for which this node names a different master than the layout does.
+    /// The number of cluster slots for which this node names a different master than the layout
+    /// does.
     pub(crate) slots: usize,
 }
 
 impl Target {
-    /// Asks for all nodes. If no node reports that the cluster is up, returns the layout of one that reports it down.
-    /// Fails if no node answers.
+    /// Asks for all nodes. If no node reports that the cluster is up, returns the layout of one
+    /// that reports it down. Fails if no node answers.
     pub(crate) fn cluster_layout(&self, cancellation: &Cancellation) -> Result<Layout> {
         let (mut doubtful, mut failure) = (None, None);
         let nodes = self.router.lock().cluster().map(|cluster| cluster.candidates());
@@ -93,8 +95,8 @@ impl Target {
             Ok(listed) => (listed, None),
             Err(words) => (Vec::new(), Some(words)),
         };
-        // If `CLUSTER SLOTS` has given host names instead of IP addresses, use host names also for the nodes that only
-        // `CLUSTER NODES` lists.
+        // If `CLUSTER SLOTS` has given host names instead of IP addresses, use host names also for
+        // the nodes that only `CLUSTER NODES` lists.
         let has_name = |one: &ListedNode| {
             let is_so = |(id, server, _): &(&str, &Location, Role)| {
                 *id == one.id && one.name.as_deref().is_some_and(|name| server.has_host(name))
@@ -122,7 +124,8 @@ impl Target {
 }
 
 impl Layout {
-    /// Asks another node for its view. `None` if that view equals this layout, or if the node refuses to tell.
+    /// Asks another node for its view. `None` if that view equals this layout, or if the node
+    /// refuses to tell.
     pub(crate) fn compare_view(
         &self,
         connection: &mut BlockingConnection,

@@ -1,6 +1,7 @@
-//! Carries out what the router decides: starts its workers and look-ups, and answers its callers. Each worker is a thread. With
-//! sentinels, one worker asks one sentinel at a time; with `reconnect`, each sentinel can have its own worker. In a cluster,
-//! two workers run while the client asks for the slots.
+//! Carries out what the router decides: starts its workers and look-ups, and answers its callers.
+//! Each worker is a thread. With sentinels, one worker asks one sentinel at a time; with
+//! `reconnect`, each sentinel can have its own worker. In a cluster, two workers run while the
+//! client asks for the slots.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -20,8 +21,9 @@ use crate::redis::server::Server;
 use crate::redis::transport::{Address, Location};
 
 impl Target {
-    /// Finds the addresses for a new connection, in the order in which to try them. `then` may run at once, or on a thread
-    /// that serves others too, so it must not block. [`Need`] explains the other arguments.
+    /// Finds the addresses for a new connection, in the order in which to try them. `then` may run
+    /// at once, or on a thread that serves others too, so it must not block. [`Need`] explains the
+    /// other arguments.
     pub(crate) fn route(
         self: &Arc<Self>,
         slot: Option<u16>,
@@ -32,7 +34,8 @@ impl Target {
         self.drive(|router, now| router.request(need, Box::new(then), now));
     }
 
-    /// Like [`route`](Self::route), but blocks until the result is there, the timeout has passed, or the query is cancelled.
+    /// Like [`route`](Self::route), but blocks until the result is there, the timeout has passed,
+    /// or the query is cancelled.
     pub(crate) fn route_within(
         self: &Arc<Self>,
         slot: Option<u16>,
@@ -52,7 +55,8 @@ impl Target {
         addresses.wait_for(Duration::ZERO).unwrap_or_else(|| Err(self.not_found_in_time()))
     }
 
-    /// Keeps asking the sentinels, and tells the listener what they say. Fails if there is no thread for that.
+    /// Keeps asking the sentinels, and tells the listener what they say. Fails if there is no
+    /// thread for that.
     pub(crate) fn watch_sentinels(
         self: &Arc<Self>,
         listener: Weak<dyn SentinelListener>,
@@ -70,17 +74,19 @@ impl Target {
     }
 
     fn drive(self: &Arc<Self>, input: impl FnOnce(&mut Router<Caller>, Instant)) {
-        // If a worker could not be started, the router has already passed that error to the callers that wait.
+        // If a worker could not be started, the router has already passed that error to the callers
+        // that wait.
         let _ = self.try_drive(input);
     }
 
-    /// Gives the router an input, and carries out its outputs. Fails if a worker could not be started.
+    /// Gives the router an input, and carries out its outputs. Fails if a worker could not be
+    /// started.
     fn try_drive(self: &Arc<Self>, input: impl FnOnce(&mut Router<Caller>, Instant)) -> Result<()> {
         let (mut router, mut outputs, mut outcome) = (self.router.lock(), Vec::new(), Ok(()));
         input(&mut router, Instant::now());
         while let Some(output) = router.poll() {
-            // Start the thread while the router is still locked. Otherwise another caller could rely on a worker that then
-            // fails to start.
+            // Start the thread while the router is still locked. Otherwise another caller could
+            // rely on a worker that then fails to start.
             if let Output::Start(worker) = &output
                 && let Err(error) = self.start(worker.clone())
             {
@@ -119,8 +125,9 @@ impl Target {
             Worker::Slots => target.refresh_slots(),
             Worker::Sentinel(poller) => target.poll_sentinels(*poller),
             Worker::NodeTimeout(node, _) => {
-                // Sleep before reporting a failure, so that callers who come meanwhile wait for this worker. A refused
-                // connection fails at once, so each caller would otherwise start a new thread.
+                // Sleep before reporting a failure, so that callers who come meanwhile wait for
+                // this worker. A refused connection fails at once, so each caller would otherwise
+                // start a new thread.
                 let timeout = ask_node_timeout(&target.node(node))
                     .inspect_err(|_| std::thread::sleep(SPACING));
                 target.drive(|router, now| router.node_timeout_reported(&worker, timeout, now));

@@ -19,8 +19,9 @@ pub(crate) struct LoginFile {
 }
 
 impl LoginFile {
-    /// Reads the password file, if there is one, into the target's login. Returns the password file or URL file to watch for
-    /// changes. Only a regular file is returned, because a pipe can be read only once.
+    /// Reads the password file, if there is one, into the target's login. Returns the password file
+    /// or URL file to watch for changes. Only a regular file is returned, because a pipe can be
+    /// read only once.
     pub(crate) fn open(target: &Target, options: &ClientOptions) -> Result<Option<Self>> {
         let Some(path) = options.password_file.as_ref().or(options.url_file.as_ref()) else {
             return Ok(None);
@@ -37,8 +38,9 @@ impl LoginFile {
         Ok(rereadable(path).map(|path| Self { path, line, options: options.clone() }))
     }
 
-    /// Reads the file again, and returns the login if it has changed. The file may be half written, and only the server can
-    /// tell half a password from a whole one. So a new login is returned only after `try_login` has succeeded with it. Blocks.
+    /// Reads the file again, and returns the login if it has changed. The file may be half written,
+    /// and only the server can tell half a password from a whole one. So a new login is returned
+    /// only after `try_login` has succeeded with it. Blocks.
     pub(crate) fn read_again(
         &mut self,
         target: &Target,
@@ -74,8 +76,9 @@ impl LoginFile {
         if login == current {
             return Ok(None);
         }
-        // Refuse a new login that has no password if the present one has one: the file with the URL may be only half written.
-        // `try_login` would not catch that, because the server may accept the connection as its default user.
+        // Refuse a new login that has no password if the present one has one: the file with the URL
+        // may be only half written. `try_login` would not catch that, because the server may accept
+        // the connection as its default user.
         if login.password.is_none() && current.password.is_some() {
             return Err(Error::new(Status::Invalid, "the URL has no password"));
         }

@@ -11,8 +11,8 @@ use crate::redis::transport::{Address, Location};
 /// The channel on which sentinels announce a new master.
 const SWITCHED: &str = "+switch-master";
 
-/// Asks for the id of the sentinel, so that one with several addresses has only one vote. If the sentinel does not tell, its
-/// lowest IP address serves as the id.
+/// Asks for the id of the sentinel, so that one with several addresses has only one vote. If the
+/// sentinel does not tell, its lowest IP address serves as the id.
 pub(super) fn ask_id(connection: &mut BlockingConnection) -> Result<String> {
     let mut question = Commands::default();
     question.question(&["SENTINEL", "MYID"]);
@@ -32,8 +32,9 @@ pub(super) fn ask(
 ) -> Result<Option<MasterReport>> {
     let asked = Instant::now();
     let mut commands = Commands::default();
-    // `MASTER` reports the epoch, and has to come before the question for the address. If the master changes in between, the
-    // epoch is too low, and the answer counts as old. The other order would make an old address look new.
+    // `MASTER` reports the epoch, and has to come before the question for the address. If the
+    // master changes in between, the epoch is too low, and the answer counts as old. The other
+    // order would make an old address look new.
     for what in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM"] {
         commands.question(&["SENTINEL", what, name]);
     }
@@ -50,8 +51,9 @@ pub(super) fn ask(
         _ => return Ok(None),
     };
     let number = |field: &str| field_of(&about, field)?.parse::<u64>().ok();
-    // The sentinel that leads a failover already returns the new master's address while `MASTER` still describes the old one.
-    // The old master's age and run id must not be taken for those of the new one.
+    // The sentinel that leads a failover already returns the new master's address while `MASTER`
+    // still describes the old one. The old master's age and run id must not be taken for those of
+    // the new one.
     let is_described = field_of(&about, "ip") == Some(&host)
         && number("port") == Some(port.into())
         && field_of(&about, "role-reported") == Some("master");
@@ -66,8 +68,8 @@ pub(super) fn ask(
         down_after: number("down-after-milliseconds").map(Duration::from_millis),
         sentinels: number("num-other-sentinels").map(|others| others + 1),
         asked,
-        // Only an explicit "no majority" counts. After any other error, such as a missing permission for `CKQUORUM`, assume
-        // that the sentinel sees a majority.
+        // Only an explicit "no majority" counts. After any other error, such as a missing
+        // permission for `CKQUORUM`, assume that the sentinel sees a majority.
         backed: quorum.reason() != Some(Reason::NoMajority),
     }))
 }
@@ -79,7 +81,8 @@ pub(super) fn follow(connection: &mut BlockingConnection) {
     connection.send(commands);
 }
 
-/// Waits until the sentinel announces a failover of the master with this name, or until the given time.
+/// Waits until the sentinel announces a failover of the master with this name, or until the given
+/// time.
 pub(super) fn listen(
     connection: &mut BlockingConnection,
     name: &str,

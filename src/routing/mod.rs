@@ -1,11 +1,11 @@
-//! Finds the server: the one that a URL names, the master that sentinels name, or the node of a cluster that serves a
-//! slot.
+//! Finds the server: the one that a URL names, the master that sentinels name, or the node of a
+//! cluster that serves a slot.
 //!
 //! This folder may use all of `redis`, to ask sentinels and nodes, and the types of `protocol`. It
 //! reports a new master through a [`SentinelListener`].
 //!
-//! `url` reads a URL into a [`Target`]; new URL parameters belong there. The target's [`router`] makes all decisions, and
-//! `driver.rs` carries them out. Start with [`Target::route`].
+//! `url` reads a URL into a [`Target`]; new URL parameters belong there. The target's [`router`]
+//! makes all decisions, and `driver.rs` carries them out. Start with [`Target::route`].
 
 mod cluster;
 mod cluster_layout;

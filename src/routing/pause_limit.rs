@@ -26,7 +26,8 @@ impl Target {
         Err(Error::new(Status::Invalid, text))
     }
 
-    /// Describes the session timeout that `max_pause` leaves to a lock that sets none, if that is less than the usual default.
+    /// Describes the session timeout that `max_pause` leaves to a lock that sets none, if that is
+    /// less than the usual default.
     pub(crate) fn short_session(&self, options: &LockOptions) -> Option<String> {
         let max_pause = self.max_pause_of(options)?;
         let timeouts = self.timeouts(options);
@@ -41,17 +42,20 @@ impl Target {
         ))
     }
 
-    /// The steps to a `max_pause` that has room for the times of a lock. If the lock sets no session timeout, they leave it the
-    /// usual default. With less, a planned failover or a clean restart could end the hold.
+    /// The steps to a `max_pause` that has room for the times of a lock. If the lock sets no
+    /// session timeout, they leave it the usual default. With less, a planned failover or a clean
+    /// restart could end the hold.
     pub(crate) fn steps_to_fit(&self, options: &LockOptions) -> String {
         let session = options.session_timeout.unwrap_or(SESSION_TIMEOUT);
         self.steps_to_raise(MaxPause::least_for(session + grace_of(self.timeouts(options))))
     }
 
-    /// The steps that raise `max_pause` safely. All clients have to pause for longer before any holder gets longer times.
-    /// Otherwise a client with the old pause could get the lock of such a holder after a failover.
+    /// The steps that raise `max_pause` safely. All clients have to pause for longer before any
+    /// holder gets longer times. Otherwise a client with the old pause could get the lock of such a
+    /// holder after a failover.
     pub(crate) fn steps_to_raise(&self, max_pause: Duration) -> String {
-        // A longer `reservation_time` in the URL protects other holders, so the advice must not lower it.
+        // A longer `reservation_time` in the URL protects other holders, so the advice must not
+        // lower it.
         let first = max_pause.max(self.least_reservation_time()).as_millis().div_ceil(1_000);
         format!(
             "first restart all clients with reservation_time={first} in the URL, and then set max_pause={} in the URL of \
@@ -61,7 +65,8 @@ impl Target {
     }
 }
 
-/// The pause that covers a holder under sentinels whose session timeout and grace add up to `announced`.
+/// The pause that covers a holder under sentinels whose session timeout and grace add up to
+/// `announced`.
 pub(crate) fn pause_for(announced: Duration) -> Duration {
     reservation_life(HoldTimeouts::session(announced, Duration::ZERO), VOUCHES_FOR)
 }

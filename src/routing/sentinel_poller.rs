@@ -1,4 +1,5 @@
-//! The connection on which a worker asks a sentinel again and again. The router says which sentinel to ask, and when.
+//! The connection on which a worker asks a sentinel again and again. The router says which sentinel
+//! to ask, and when.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,8 +12,8 @@ use crate::base::error::{Result, Status};
 use crate::base::mutex::lock;
 use crate::redis::server::BlockingConnection;
 
-/// A poller replaces a connection that it has not used for this time. That happens only if the process has stood still, and the
-/// network may have forgotten the connection meanwhile.
+/// A poller replaces a connection that it has not used for this time. That happens only if the
+/// process has stood still, and the network may have forgotten the connection meanwhile.
 const STALE: Duration = Duration::from_secs(5);
 
 pub(super) struct SentinelPoller<'a> {
@@ -33,7 +34,8 @@ impl<'a> SentinelPoller<'a> {
         Self { sentinels, poller, connection: None }
     }
 
-    /// Waits until this time, or until the sentinel announces a new master or closes the connection.
+    /// Waits until this time, or until the sentinel announces a new master or closes the
+    /// connection.
     pub(super) fn listen(&mut self, index: usize, until: Instant) {
         self.connection.take_if(|connection| connection.index != index);
         let Some(SentinelConnection { blocking, is_subscribed, .. }) = &mut self.connection else {

@@ -33,7 +33,8 @@ pub(crate) trait SentinelListener: Send + Sync {
 pub(crate) struct Sentinels {
     name: String,
     sentinels: Vec<Server>,
-    /// Whether the client also accepts the answer of a sentinel that sees no majority (`sentinel_majority=ignored`).
+    /// Whether the client also accepts the answer of a sentinel that sees no majority
+    /// (`sentinel_majority=ignored`).
     accepts_minority: bool,
     pub(super) max_pause: Option<MaxPause>,
     /// Whether the sentinels allow subscriptions.

@@ -1,5 +1,5 @@
-//! The router of a client, in a mutex for all its threads. To avoid deadlocks, a thread that holds this mutex locks no other
-//! mutex of the client.
+//! The router of a client, in a mutex for all its threads. To avoid deadlocks, a thread that holds
+//! this mutex locks no other mutex of the client.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
@@ -10,15 +10,16 @@ use crate::base::mutex::lock;
 use crate::redis::server::RouteListener;
 use crate::redis::transport::{Address, Location};
 
-/// If the wall clock has advanced by this much more than the monotonic clock, the machine may have been suspended.
+/// If the wall clock has advanced by this much more than the monotonic clock, the machine may have
+/// been suspended.
 const SUSPENDED: Duration = Duration::from_millis(250);
 
 pub(super) type Caller = Box<dyn FnOnce(Result<Vec<Address>>) + Send>;
 
 pub(crate) struct SharedRouter {
     router: Mutex<Router<Caller>>,
-    /// When a router with sentinels was last locked, by the monotonic clock and by the wall clock. If the wall clock has
-    /// advanced further since then, the machine may have been suspended.
+    /// When a router with sentinels was last locked, by the monotonic clock and by the wall clock.
+    /// If the wall clock has advanced further since then, the machine may have been suspended.
     used: Mutex<Option<(Instant, SystemTime)>>,
 }
 
@@ -31,8 +32,8 @@ impl SharedRouter {
         let mut router = lock(&self.router);
         if let Some(sentinels) = router.sentinels() {
             let (now, wall_now) = (Instant::now(), SystemTime::now());
-            // `Instant` stands still while the machine is suspended. Votes from before a suspension would seem recent, and
-            // could vouch for a master that was replaced meanwhile.
+            // `Instant` stands still while the machine is suspended. Votes from before a suspension
+            // would seem recent, and could vouch for a master that was replaced meanwhile.
             if let Some((instant, time)) = lock(&self.used).replace((now, wall_now))
                 && wall_now.duration_since(time).is_ok_and(|span| span > now - instant + SUSPENDED)
             {

@@ -1,5 +1,5 @@
-//! The target of a client: the servers that its URL names, how long their failover takes, and the timeouts and reservation times
-//! that follow from that for locks with `reconnect`.
+//! The target of a client: the servers that its URL names, how long their failover takes, and the
+//! timeouts and reservation times that follow from that for locks with `reconnect`.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -18,23 +18,25 @@ use crate::redis::reservations::{MaxPause, ReservationTimes, VOUCHES_FOR};
 use crate::redis::server::{Access, CurrentLogin, Kind, Server};
 use crate::redis::transport::{Address, Location, Tls, Validity};
 
-/// A master that is cut off from its cluster goes on answering until `cluster-node-timeout` has passed. This margin is added to
-/// that time, because the node may notice the timeout late.
+/// A master that is cut off from its cluster goes on answering until `cluster-node-timeout` has
+/// passed. This margin is added to that time, because the node may notice the timeout late.
 const NODE_SLACK: Duration = Duration::from_millis(500);
 
-/// The default of `down-after-milliseconds` in Redis. The client assumes it if the sentinels do not report their setting.
+/// The default of `down-after-milliseconds` in Redis. The client assumes it if the sentinels do not
+/// report their setting.
 const DOWN_AFTER: Duration = Duration::from_secs(30);
 
-/// The time allowed for electing a new master once the old one counts as down, and for the client to hear of the result.
+/// The time allowed for electing a new master once the old one counts as down, and for the client
+/// to hear of the result.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 
-/// A holder renews its reservation more often if its session timeout barely outlasts a failover. This is the shortest interval
-/// that it then uses.
+/// A holder renews its reservation more often if its session timeout barely outlasts a failover.
+/// This is the shortest interval that it then uses.
 const SHORTEST_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time between two renewals of a reservation, if the session timeout is derived from `down-after-milliseconds` or
-/// `cluster-node-timeout`. An operator may lower that setting during a hold, which shortens the session timeout. The next
-/// renewal must still come in time.
+/// The longest time between two renewals of a reservation, if the session timeout is derived from
+/// `down-after-milliseconds` or `cluster-node-timeout`. An operator may lower that setting during a
+/// hold, which shortens the session timeout. The next renewal must still come in time.
 const LONGEST_RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The topology of the servers, and the login. Its text form does not contain the login.
@@ -80,8 +82,9 @@ impl Target {
         }
     }
 
-    /// A login can fail because it discovers that the server speaks only RESP2, or that it is a cluster node. This counts those
-    /// discoveries, from 0 to 2. If the number has risen during a failed login, the caller should try again.
+    /// A login can fail because it discovers that the server speaks only RESP2, or that it is a
+    /// cluster node. This counts those discoveries, from 0 to 2. If the number has risen during a
+    /// failed login, the caller should try again.
     pub(crate) fn learned(&self) -> u8 {
         self.access.learned()
     }
@@ -121,12 +124,14 @@ impl Target {
         self.access.options.tls.as_ref()?.own_validity()
     }
 
-    /// Whether the URL names one server that needs no DNS look-up. The client then needs no thread to find its server.
+    /// Whether the URL names one server that needs no DNS look-up. The client then needs no thread
+    /// to find its server.
     pub(crate) fn is_direct(&self) -> bool {
         self.is_direct
     }
 
-    /// How many round trips it takes to find the addresses. Sentinels and clusters have to be connected to and asked.
+    /// How many round trips it takes to find the addresses. Sentinels and clusters have to be
+    /// connected to and asked.
     pub(crate) fn steps_to_addresses(&self) -> u32 {
         match &self.topology {
             Topology::Sentinel(_) | Topology::Cluster(_) => {
@@ -136,9 +141,9 @@ impl Target {
         }
     }
 
-    /// Whether an open connection to `address` still leads to the right server: in a cluster, to the master of `slot`, or to any
-    /// master without a slot. `None` if that is not known, or if the connection may still serve other slots
-    /// ([`Router::leads_to`]).
+    /// Whether an open connection to `address` still leads to the right server: in a cluster, to
+    /// the master of `slot`, or to any master without a slot. `None` if that is not known, or if
+    /// the connection may still serve other slots ([`Router::leads_to`]).
     pub(crate) fn leads_to(&self, slot: Option<u16>, address: &Address) -> Option<bool> {
         if self.is_direct {
             Some(true)
@@ -152,14 +157,16 @@ impl Target {
         self.router.lock().outages.note_miss(address);
     }
 
-    /// Notes a failure that a failover in a cluster would explain, so that the map of hash slots is fetched again. The failed
-    /// node is the one at `address`, or without an address the master of `slot`.
+    /// Notes a failure that a failover in a cluster would explain, so that the map of hash slots is
+    /// fetched again. The failed node is the one at `address`, or without an address the master of
+    /// `slot`.
     pub(crate) fn doubt(&self, slot: Option<u16>, address: Option<&Address>) {
         self.router.lock().doubt(slot, address, Instant::now());
     }
 
-    /// Counts a try to connect, by a caller that would try again after a failure. If the address is failing and has had enough
-    /// tries lately, returns its latest error instead. That keeps many waiters from flooding a server that is down or full.
+    /// Counts a try to connect, by a caller that would try again after a failure. If the address is
+    /// failing and has had enough tries lately, returns its latest error instead. That keeps many
+    /// waiters from flooding a server that is down or full.
     pub(crate) fn admit(&self, address: &Address) -> Result<()> {
         self.router.lock().outages.admit(address, Instant::now())
     }
@@ -169,7 +176,8 @@ impl Target {
         self.router.lock().cluster().map(|cluster| cluster.map.slots_beside(slot))
     }
 
-    /// Describes the server at an address that [`route`](Self::route) has returned, with what a connection to it needs.
+    /// Describes the server at an address that [`route`](Self::route) has returned, with what a
+    /// connection to it needs.
     pub(crate) fn at(&self, address: &Address) -> Server {
         let (location, kind) = match &self.topology {
             Topology::Single(location) => (location.clone(), Kind::Named),
@@ -199,7 +207,8 @@ impl Target {
         self.access.is_fixed
     }
 
-    /// Whether the URL names one server and lacks `fixed_server=yes`. Messages about a pause then suggest that parameter.
+    /// Whether the URL names one server and lacks `fixed_server=yes`. Messages about a pause then
+    /// suggest that parameter.
     pub(crate) fn may_be_fixed(&self) -> bool {
         matches!(self.topology, Topology::Single(_)) && !self.is_fixed()
     }
@@ -220,9 +229,10 @@ impl Target {
         }
     }
 
-    /// The session timeout, grace and health check interval of a lock. With `reconnect` they depend on how long a failover
-    /// takes, so they are final only once [`allows_reservations`](Self::allows_reservations) is true. Warns once if a failover would end
-    /// the hold.
+    /// The session timeout, grace and health check interval of a lock. With `reconnect` they depend
+    /// on how long a failover takes, so they are final only once
+    /// [`allows_reservations`](Self::allows_reservations) is true. Warns once if a failover would
+    /// end the hold.
     pub(crate) fn timeouts(&self, options: &LockOptions) -> HoldTimeouts {
         if let Some(max_pause) = self.max_pause_of(options) {
             return timeouts_within(max_pause, options);
@@ -254,15 +264,17 @@ impl Target {
         if options.reconnect { self.max_pause() } else { None }
     }
 
-    /// The default grace of the `portalock` command: `usual`, or less if that does not fit into the URL's `max_pause`.
+    /// The default grace of the `portalock` command: `usual`, or less if that does not fit into the
+    /// URL's `max_pause`.
     pub(crate) fn default_grace(&self, usual: Duration, session: Option<Duration>) -> Duration {
         self.max_pause().map_or(usual, |pause| pause.default_grace(usual, session))
     }
 
-    /// The timeouts that follow from the lowest `down-after-milliseconds` or `cluster-node-timeout` that the servers report
-    /// now. `None` unless the lock's session timeout is derived from that setting. If an operator lowers the setting, a holder
-    /// has to shorten its session timeout too. After a failover, other clients pause only for the shorter time, and could take
-    /// the lock while the holder still counts on it.
+    /// The timeouts that follow from the lowest `down-after-milliseconds` or `cluster-node-timeout`
+    /// that the servers report now. `None` unless the lock's session timeout is derived from that
+    /// setting. If an operator lowers the setting, a holder has to shorten its session timeout too.
+    /// After a failover, other clients pause only for the shorter time, and could take the lock
+    /// while the holder still counts on it.
     pub(crate) fn shortest_timeouts(&self, options: &LockOptions) -> Option<HoldTimeouts> {
         let silence = match &self.topology {
             _ if !options.follows_failovers() || self.max_pause().is_some() => None,
@@ -275,18 +287,21 @@ impl Target {
         Some(timeouts_for(options, silence?.min(MAX_SPAN) + ELECTION_TIME))
     }
 
-    /// How long a reservation has to live, which is also how long a new master pauses before it makes any. The URL may ask for
-    /// more; see [`least_reservation_time`](Self::least_reservation_time).
+    /// How long a reservation has to live, which is also how long a new master pauses before it
+    /// makes any. The URL may ask for more; see
+    /// [`least_reservation_time`](Self::least_reservation_time).
     pub(crate) fn needed_life(&self, timeouts: HoldTimeouts, options: &LockOptions) -> Duration {
         if self.max_pause().is_some() {
-            // Without `max_pause`, the result also has to cover holders that run an earlier version of the library. Those
-            // versions refuse a URL with `max_pause`, so there are no such holders here.
+            // Without `max_pause`, the result also has to cover holders that run an earlier version
+            // of the library. Those versions refuse a URL with `max_pause`, so there are no such
+            // holders here.
             return reservation_life(timeouts, VOUCHES_FOR);
         }
         let by_majority = self.counts_majority();
         let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };
-        // The time must also cover holders that run an earlier version of the library. Those rely on a single sentinel's
-        // answer, and do not derive their session timeout from the time of a failover.
+        // The time must also cover holders that run an earlier version of the library. Those rely
+        // on a single sentinel's answer, and do not derive their session timeout from the time of a
+        // failover.
         let earlier = reservation_life(options.timeouts(), self.overlap());
         reservation_life(timeouts, overlap).max(earlier)
     }
@@ -313,8 +328,9 @@ impl Target {
         session_for(self.failover_time())
     }
 
-    /// For how long after a failover the old master may still make and renew reservations. With sentinels, this is the time for
-    /// a client that relies on a single sentinel's answer, and does not count a majority.
+    /// For how long after a failover the old master may still make and renew reservations. With
+    /// sentinels, this is the time for a client that relies on a single sentinel's answer, and does
+    /// not count a majority.
     pub(crate) fn overlap(&self) -> Duration {
         match &self.topology {
             Topology::Single(_) => Duration::ZERO,
@@ -331,13 +347,15 @@ impl Target {
         silence_of_node(latest.max(first.unwrap_or(NODE_TIMEOUT)))
     }
 
-    /// Whether a lock with `reconnect` has what it needs from the topology: a cluster's node timeout is known, or the sentinels
-    /// vouch for the known master. If not, the caller has to ask for a [`route`](Self::route).
+    /// Whether a lock with `reconnect` has what it needs from the topology: a cluster's node
+    /// timeout is known, or the sentinels vouch for the known master. If not, the caller has to ask
+    /// for a [`route`](Self::route).
     pub(crate) fn allows_reservations(&self) -> bool {
         self.is_direct() || self.router.lock().allows_reservations(Instant::now())
     }
 
-    /// Whether the URL omits so many sentinels that one failure would leave no majority among the listed ones.
+    /// Whether the URL omits so many sentinels that one failure would leave no majority among the
+    /// listed ones.
     pub(crate) fn lists_too_few(&self) -> bool {
         self.router.sentinels(|routes| routes.votes.lists_too_few()) == Some(true)
     }
@@ -371,8 +389,8 @@ impl fmt::Debug for Target {
     }
 }
 
-/// How long a cluster node can take to notice that another has failed. It pings the other after half of the node timeout, and
-/// then waits a whole timeout for the answer.
+/// How long a cluster node can take to notice that another has failed. It pings the other after
+/// half of the node timeout, and then waits a whole timeout for the answer.
 fn silence_of_node(timeout: Duration) -> Duration {
     timeout * 3 / 2
 }
@@ -391,8 +409,9 @@ fn timeouts_for(options: &LockOptions, outage: Duration) -> HoldTimeouts {
     if options.follows_failovers() {
         every = every.min(LONGEST_RENEWAL_INTERVAL);
     }
-    // A failover can begin just before the reservation is due for renewal. The time between two renewals (`every`) has then
-    // already passed of the session timeout. So renew so often that the rest of the timeout outlasts the outage.
+    // A failover can begin just before the reservation is due for renewal. The time between two
+    // renewals (`every`) has then already passed of the session timeout. So renew so often that the
+    // rest of the timeout outlasts the outage.
     let every = every.min(SHORTEST_RENEWAL_INTERVAL.max(timeout.saturating_sub(outage) / 2));
     HoldTimeouts::Session { timeout, grace, every }
 }

@@ -1,5 +1,6 @@
-//! Warns if the times in the URL file change. A client keeps the times with which it was made, because its holders have announced
-//! them. An operator who does not know that would shorten the pause of new clients while old holders still need the long one.
+//! Warns if the times in the URL file change. A client keeps the times with which it was made,
+//! because its holders have announced them. An operator who does not know that would shorten the
+//! pause of new clients while old holders still need the long one.
 
 use std::path::PathBuf;
 
@@ -24,7 +25,8 @@ impl TimesFile {
         Some(Self { path, in_use, latest: in_use })
     }
 
-    /// Reads the file again. Blocks. A file without a valid URL shows no change: it may be half written.
+    /// Reads the file again. Blocks. A file without a valid URL shows no change: it may be half
+    /// written.
     pub(crate) fn warn_if_changed(&mut self) {
         let Ok(line) = first_line(&self.path) else { return };
         let Ok(times) = UrlTimes::of_url(line.trim()) else { return };

@@ -1,5 +1,5 @@
-//! Records which thread waits for a callback on which other thread. Callbacks may call every function of the library, so such
-//! waits could form a circle and deadlock.
+//! Records which thread waits for a callback on which other thread. Callbacks may call every
+//! function of the library, so such waits could form a circle and deadlock.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -16,8 +16,8 @@ static WAITS: PerProcess<Waits> = PerProcess::new();
 pub(crate) struct Awaiting(&'static Waits);
 
 impl Awaiting {
-    /// Records a wait for `other`. Returns `None` if the wait would deadlock: `other` is this thread, or waits for it, directly
-    /// or through others.
+    /// Records a wait for `other`. Returns `None` if the wait would deadlock: `other` is this
+    /// thread, or waits for it, directly or through others.
     pub(crate) fn begin(other: ThreadId) -> Option<Self> {
         let (waits, _) = WAITS.get_or_make(|_| true, || Ok(Waits::default())).ok()?;
         let (own, mut known) = (thread::current().id(), lock(waits));

@@ -1,4 +1,5 @@
-//! The thread that runs the application's callbacks. A slow callback does not delay the checks of held locks.
+//! The thread that runs the application's callbacks. A slow callback does not delay the checks of
+//! held locks.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -26,8 +27,8 @@ static JOBS: PerProcess<Sender<Job>> = PerProcess::new();
 /// The thread that runs the jobs.
 static THREAD: PerProcess<ThreadId> = PerProcess::new();
 
-/// Records that the calling thread waits for a running callback. Returns `None` if that would deadlock, because the callback
-/// waits for the calling thread or runs on it.
+/// Records that the calling thread waits for a running callback. Returns `None` if that would
+/// deadlock, because the callback waits for the calling thread or runs on it.
 pub(crate) fn await_dispatch() -> Option<Awaiting> {
     Awaiting::begin(dispatch_thread()?)
 }
@@ -60,12 +61,14 @@ impl Dispatched {
     }
 }
 
-/// Starts the dispatch thread ahead of its first job. By the time a lock is lost, the process may be unable to start threads.
+/// Starts the dispatch thread ahead of its first job. By the time a lock is lost, the process may
+/// be unable to start threads.
 pub(crate) fn prepare_dispatch() {
     let _ = jobs();
 }
 
-/// Runs a job on the dispatch thread. If that thread cannot start yet, the jobs wait for it in order.
+/// Runs a job on the dispatch thread. If that thread cannot start yet, the jobs wait for it in
+/// order.
 pub(crate) fn dispatch(work: Box<dyn FnOnce() + Send>) -> Dispatched {
     let (end, ended) = Oneshot::with_sender();
     if !jobs().is_ok_and(|jobs| jobs.send(Job { work, end }).is_ok()) {

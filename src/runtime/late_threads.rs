@@ -1,5 +1,5 @@
-//! Starts threads whose work must not be lost, where no caller could handle a failure to start them. While the process is at its
-//! limit of threads, the keep-alive thread tries again and again.
+//! Starts threads whose work must not be lost, where no caller could handle a failure to start
+//! them. While the process is at its limit of threads, the keep-alive thread tries again and again.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -40,8 +40,8 @@ struct LateThread {
 
 impl LateThread {
     fn schedule(name: &'static str, work: Work) -> Result<()> {
-        // Do not start the keep-alive thread for this. If it does not run yet, no lock depends on the work, and the first acquire
-        // starts it.
+        // Do not start the keep-alive thread for this. If it does not run yet, no lock depends on
+        // the work, and the first acquire starts it.
         let keep_alive = KeepAlive::get_unstarted()?;
         let key = keep_alive.new_key();
         let late = Arc::new(Self { name, work, timer: Mutex::new(Timer::new(&keep_alive, key)) });

@@ -1,7 +1,9 @@
-//! The library's own threads, with their timers and their clock. This folder knows nothing of locks.
+//! The library's own threads, with their timers and their clock. This folder knows nothing of
+//! locks.
 //!
-//! One keep-alive thread per process sleeps until a socket or a timer is ready ([`thread`]), and then lets its [`Task`] work.
-//! Callbacks of the application run on their own thread ([`dispatch()`]), never while a connection's mutex is locked.
+//! One keep-alive thread per process sleeps until a socket or a timer is ready ([`thread`]), and
+//! then lets its [`Task`] work. Callbacks of the application run on their own thread
+//! ([`dispatch()`]), never while a connection's mutex is locked.
 
 mod awaiting;
 mod dispatch;

@@ -1,5 +1,5 @@
-//! The keep-alive thread. One thread per process serves all connections. It sleeps until a socket or a timer is ready,
-//! and then calls the task to which it belongs.
+//! The keep-alive thread. One thread per process serves all connections. It sleeps until a socket
+//! or a timer is ready, and then calls the task to which it belongs.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -35,7 +35,8 @@ pub(crate) struct KeepAlive {
     poller: Poller,
     tasks: Mutex<BTreeMap<usize, Arc<dyn Task>>>,
     timers: Mutex<Timers>,
-    /// Socket pairs for wakers. They are kept only while there are tasks, so that a process without a client has no open sockets.
+    /// Socket pairs for wakers. They are kept only while there are tasks, so that a process without
+    /// a client has no open sockets.
     pub(crate) spare_pairs: Arc<SparePairs>,
     pub(crate) check_phases: CheckPhases,
     next_key: AtomicUsize,
@@ -59,7 +60,8 @@ impl KeepAlive {
         KEEP_ALIVE.get_or_make(alive, Self::new).map(|(keep_alive, _)| keep_alive.clone())
     }
 
-    /// Starts the thread, unless it is running. A failure ends the present tasks, and the next call tries again.
+    /// Starts the thread, unless it is running. A failure ends the present tasks, and the next call
+    /// tries again.
     pub(crate) fn start(self: &Arc<Self>) -> Result<()> {
         let mut begun = lock(&self.begun);
         if *begun {
@@ -70,7 +72,8 @@ impl KeepAlive {
             *begun = true;
             return Ok(());
         };
-        // Do not set `dead`. The next call would then make a new `KeepAlive`, and leak the descriptors of this one's poller.
+        // Do not set `dead`. The next call would then make a new `KeepAlive`, and leak the
+        // descriptors of this one's poller.
         let tasks: Vec<_> = lock(&self.tasks).values().cloned().collect();
         drop(begun);
         for task in tasks {
@@ -100,7 +103,8 @@ impl KeepAlive {
     /// Begins to serve a task. Fails if the thread has died.
     pub(crate) fn register(&self, key: usize, task: Arc<dyn Task>) -> Result<()> {
         let mut tasks = lock(&self.tasks);
-        // `die` sets `dead` before it locks the tasks. So a new task is either refused here, or abandoned by `die`.
+        // `die` sets `dead` before it locks the tasks. So a new task is either refused here, or
+        // abandoned by `die`.
         if self.dead.load(Ordering::Acquire) {
             return Err(Error::new(Status::Internal, "the keep-alive thread has just died"));
         }
@@ -139,7 +143,8 @@ impl KeepAlive {
         }
     }
 
-    /// Calls the task whenever one of its sockets can be read, or can be written where `write` is `true`.
+    /// Calls the task whenever one of its sockets can be read, or can be written where `write` is
+    /// `true`.
     pub(crate) fn arm(
         &self,
         key: usize,
@@ -151,15 +156,17 @@ impl KeepAlive {
 
     /// Cancels [`arm`](Self::arm).
     pub(crate) fn disarm(&self, key: usize, sockets: &Sockets) -> std::io::Result<()> {
-        // The system reports a closed connection even if no event is wanted. `Oneshot` keeps it from doing so again and again.
+        // The system reports a closed connection even if no event is wanted. `Oneshot` keeps it
+        // from doing so again and again.
         self.watch(sockets, [Event::none(key); 2], PollMode::Oneshot)
     }
 
-    /// Ignores a task's ready sockets and due timer, and calls the task again after `span`. Only for the keep-alive thread
-    /// itself.
+    /// Ignores a task's ready sockets and due timer, and calls the task again after `span`. Only
+    /// for the keep-alive thread itself.
     pub(crate) fn put_off(&self, key: usize, sockets: &Sockets, span: Duration) {
         let tasks = lock(&self.tasks);
-        // If the task has ended, its descriptors may have been reused by another task, which must not be disarmed.
+        // If the task has ended, its descriptors may have been reused by another task, which must
+        // not be disarmed.
         if tasks.contains_key(&key) {
             // This fails if the task has just removed its sockets.
             let _ = self.disarm(key, sockets);
@@ -248,8 +255,9 @@ impl Timer {
         self.at = at;
     }
 
-    /// Makes the timer fire at `at` or earlier: it is never moved to a later time. If a program acquires and releases in a loop,
-    /// one needless call of the task costs less than moving the timer for every acquire.
+    /// Makes the timer fire at `at` or earlier: it is never moved to a later time. If a program
+    /// acquires and releases in a loop, one needless call of the task costs less than moving the
+    /// timer for every acquire.
     pub(crate) fn bring_forward(&mut self, at: Option<Instant>) {
         if at.is_some_and(|at| self.at.is_none_or(|set| at < set)) {
             self.set(at);

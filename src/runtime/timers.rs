@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// How many timers are served before the sockets get their turn. Thousands of started acquires can be due together.
+/// How many timers are served before the sockets get their turn. Thousands of started acquires can
+/// be due together.
 const DUE_AT_ONCE: usize = 256;
 
 /// The timers of all tasks. Each task has at most one.
 #[derive(Default)]
 pub(super) struct Timers {
     due: BTreeSet<(Instant, usize)>,
-    /// The keys of the tasks that the keep-alive thread could not serve, each with the time at which it tries again.
+    /// The keys of the tasks that the keep-alive thread could not serve, each with the time at
+    /// which it tries again.
     put_off: BTreeMap<usize, Instant>,
     /// When the thread wakes up by itself. `None` means never.
     sleeps_until: Option<Instant>,
@@ -39,7 +41,8 @@ impl Timers {
         oversleeps
     }
 
-    /// Schedules one call of a task after `span`. If the task's timer is already due, this call replaces it.
+    /// Schedules one call of a task after `span`. If the task's timer is already due, this call
+    /// replaces it.
     pub(super) fn put_off(&mut self, key: usize, span: Duration) {
         let now = Instant::now();
         if let Some(&timer) = self.due.range(..=(now, key)).find(|(_, own)| *own == key) {
@@ -51,8 +54,9 @@ impl Timers {
     /// How long the thread can sleep now. `None` means without a limit.
     pub(super) fn sleep_span(&mut self) -> Option<Duration> {
         let now = Instant::now();
-        // Keep the planned wake-up even if its timer is gone. A program that acquires and releases in a loop sets and unsets a
-        // distant timer each time, and each new timer would otherwise have to wake the thread.
+        // Keep the planned wake-up even if its timer is gone. A program that acquires and releases
+        // in a loop sets and unsets a distant timer each time, and each new timer would otherwise
+        // have to wake the thread.
         let stale = self.sleeps_until.filter(|until| *until > now);
         let first = self.due.first().map(|(at, _)| *at);
         self.sleeps_until =
@@ -71,21 +75,22 @@ impl Timers {
     }
 }
 
-/// Gives each connection a phase: where in the interval its health checks fall. Connections that are opened one after the other
-/// get the same phase. Their checks then share one wake-up of the thread and of the server, and touch neighbouring memory.
+/// Gives each connection a phase: where in the interval its health checks fall. Connections that
+/// are opened one after the other get the same phase. Their checks then share one wake-up of the
+/// thread and of the server, and touch neighbouring memory.
 pub(crate) struct CheckPhases(AtomicU32);
 
 impl CheckPhases {
-    /// How many connections send their health checks at the same moment of the interval, and so share one wake-up. These checks
-    /// keep the keep-alive thread busy for about 2 ms.
+    /// How many connections send their health checks at the same moment of the interval, and so
+    /// share one wake-up. These checks keep the keep-alive thread busy for about 2 ms.
     const GROUP: u32 = 256;
-    /// How far apart the health checks of two successive groups of connections are, in 65,536ths of the interval. It
-    /// is 2^16 divided by the golden ratio, which spreads any number of groups evenly over the interval (Knuth, TAOCP
-    /// 6.4).
+    /// How far apart the health checks of two successive groups of connections are, in 65,536ths of
+    /// the interval. It is 2^16 divided by the golden ratio, which spreads any number of groups
+    /// evenly over the interval (Knuth, TAOCP 6.4).
     const STEP: u16 = 40_503;
 
-    /// Starts at a random point of the health check interval, so that different processes do not all send their health checks at
-    /// the same time.
+    /// Starts at a random point of the health check interval, so that different processes do not
+    /// all send their health checks at the same time.
     pub(super) fn new() -> Self {
         let group = getrandom::u32().unwrap_or_else(|_| std::process::id());
         Self(AtomicU32::new(group.wrapping_mul(Self::GROUP)))

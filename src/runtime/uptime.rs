@@ -1,4 +1,5 @@
-//! The clock of deadlines. Unlike [`Instant`](std::time::Instant), it goes on while the machine is suspended.
+//! The clock of deadlines. Unlike [`Instant`](std::time::Instant), it goes on while the machine is
+//! suspended.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,8 +14,9 @@ const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
 
 /// The time since the start of the machine.
 pub(crate) fn uptime() -> Uptime {
-    // Call the C library, as `Instant` does, and not rustix, which bypasses it. Otherwise a tool that replaces the C library's
-    // clocks, such as libfaketime, would change only one of the two clocks.
+    // Call the C library, as `Instant` does, and not rustix, which bypasses it. Otherwise a tool
+    // that replaces the C library's clocks, such as libfaketime, would change only one of the two
+    // clocks.
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is a valid place for the result.
     unsafe { libc::clock_gettime(CLOCK, &mut time) };

@@ -24,12 +24,14 @@ struct Pair {
     receiver: OwnSocket,
 }
 
-/// The socket pairs of earlier wakers, kept because a new pair costs eight system calls. `None` while no pairs are to be kept.
+/// The socket pairs of earlier wakers, kept because a new pair costs eight system calls. `None`
+/// while no pairs are to be kept.
 #[derive(Default)]
 pub(crate) struct SparePairs(Mutex<Option<Vec<Arc<Pair>>>>);
 
 impl SparePairs {
-    /// Switches reuse on: when a waker is dropped, its pair of sockets is kept for a later waker instead of being closed.
+    /// Switches reuse on: when a waker is dropped, its pair of sockets is kept for a later waker
+    /// instead of being closed.
     pub(crate) fn open(&self) {
         lock(&self.0).get_or_insert_default();
     }
@@ -69,14 +71,14 @@ impl Waker {
         Ok(Self { pair, sleeps: AtomicBool::new(false), spare: spare.clone() })
     }
 
-    /// Makes [`wake`](Self::wake) effective. After this call, the thread has to check once more whether it may sleep, or it could
-    /// miss a change from just before.
+    /// Makes [`wake`](Self::wake) effective. After this call, the thread has to check once more
+    /// whether it may sleep, or it could miss a change from just before.
     pub(crate) fn arm(&self) {
         self.sleeps.store(true, Ordering::SeqCst);
     }
 
-    /// Sleeps until one of these happens: another thread calls `wake`, a socket can be read, a socket whose `write` is `true` can
-    /// be written, or `until` has come. Can return early.
+    /// Sleeps until one of these happens: another thread calls `wake`, a socket can be read, a
+    /// socket whose `write` is `true` can be written, or `until` has come. Can return early.
     pub(crate) fn sleep(&self, sockets: &Sockets, write: [bool; 2], until: Option<Instant>) {
         let span = until.map(|until| until.saturating_duration_since(Instant::now()));
         let is_woken = await_any(sockets, write, Some(&self.pair.receiver), span);

@@ -1,5 +1,6 @@
-//! Threads are woken after the mutex of a connection is unlocked. A thread that is woken earlier can take the processor from
-//! the owner of the mutex, only to sleep again as soon as it needs the connection itself.
+//! Threads are woken after the mutex of a connection is unlocked. A thread that is woken earlier
+//! can take the processor from the owner of the mutex, only to sleep again as soon as it needs the
+//! connection itself.
 
 use std::cell::RefCell;
 use std::sync::{Condvar, Weak};
@@ -32,7 +33,8 @@ fn wake_now(sleepers: Sleepers) {
     }
 }
 
-/// While this guard lives, the calls of [`wake`] on this thread are put off. They take effect when it is dropped.
+/// While this guard lives, the calls of [`wake`] on this thread are put off. They take effect when
+/// it is dropped.
 pub(crate) struct Wakeups(());
 
 impl Wakeups {

@@ -40,7 +40,8 @@ impl<'a, P: Transport> Operator<'a, P> {
         Self { until: world.now() + timeout, world, server, stream, owner: None }
     }
 
-    /// Does what `Client::view` does. `id` names the observer's answer channel, so each query needs a different one.
+    /// Does what `Client::view` does. `id` names the observer's answer channel, so each query needs
+    /// a different one.
     pub fn view(mut self, names: &Names, shape: Option<Shape>, id: u128) -> Result<View> {
         Observer::of(&mut self, names, id).view(names, shape)
     }
@@ -50,7 +51,8 @@ impl<'a, P: Transport> Operator<'a, P> {
         Observer::of(&mut self, names, id).reap(names)
     }
 
-    /// Does what `portalock reap --all` does with these locks. Returns how many connections it ends.
+    /// Does what `portalock reap --all` does with these locks. Returns how many connections it
+    /// ends.
     pub fn reap_all(mut self, locks: &[Names], least_silence: Duration, id: u128) -> Result<usize> {
         let ended = Cell::new(0);
         let mut observer = Observer::of(&mut self, &locks[0], id);

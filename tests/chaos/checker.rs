@@ -1,5 +1,5 @@
-//! Checks exclusion and fencing tokens. It plays the protected resource, but also knows the faults, so that it can tell
-//! which overlaps are permitted.
+//! Checks exclusion and fencing tokens. It plays the protected resource, but also knows the faults,
+//! so that it can tell which overlaps are permitted.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -249,8 +249,8 @@ impl State {
         self.highest = self.highest.max(token);
     }
 
-    /// A worker has entered while another one is still inside. The one with the lower token has lost the lock. A recent
-    /// fault must explain why it does not know that.
+    /// A worker has entered while another one is still inside. The one with the lower token has
+    /// lost the lock. A recent fault must explain why it does not know that.
     fn check_overlap(&mut self, number: usize, token: u64, other: usize) {
         let first = self.entry(other).token;
         let loser = &self.workers[if token < first { &number } else { &other }];

@@ -1,5 +1,5 @@
-//! The faults that excuse an overlap: the end of the holder's connection, and a long stop of its process. Silence and
-//! short pauses excuse nothing.
+//! The faults that excuse an overlap: the end of the holder's connection, and a long stop of its
+//! process. Silence and short pauses excuse nothing.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Restarts and failovers under contenders with `reconnect`. The checker learns of no fault, so it excuses no overlap.
+//! Restarts and failovers under contenders with `reconnect`. The checker learns of no fault, so it
+//! excuses no overlap.
 
 mod servers;
 
@@ -21,7 +22,8 @@ use servers::{Servers, WithMaxPause};
 const CONTENDERS: usize = 20;
 /// How many sections there are at least after a fault, and again before the next one.
 const SECTIONS: u64 = 20;
-/// Longer than a failover and the wait of the new master take. Sentinels that split their vote try again after six minutes.
+/// Longer than a failover and the wait of the new master take. Sentinels that split their vote try
+/// again after six minutes.
 const LONG: Duration = Duration::from_secs(600);
 /// The defaults of Redis for the settings that other tests shorten.
 const OF_REPLICAS: [(&str, &str); 2] =
@@ -115,7 +117,8 @@ fn run(
             servers.inject(fault, &mut dice);
             // The last renewal may have been a quarter of the session before the fault.
             let is_in_time = begun.elapsed() < session * 3 / 4;
-            // By then the holder has returned or given up. In the longer stays the new master begins to grant.
+            // By then the holder has returned or given up. In the longer stays the new master
+            // begins to grant.
             thread::sleep(session * dice.pick(&[1, 1, 3]));
             let is_kept = checker.staying_holder() == token;
             if is_kept {

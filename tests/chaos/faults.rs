@@ -67,7 +67,8 @@ impl Chaos {
         spawn(number, &url, &self.server.dir().join("checker.sock"), seed, false)
     }
 
-    /// Silences the path of a holder until it is reaped, without another fault that could excuse an overlap.
+    /// Silences the path of a holder until it is reaped, without another fault that could excuse an
+    /// overlap.
     pub fn cut_off_a_holder(&mut self) {
         self.keep_holder_on(0, Duration::from_secs(20));
         self.set_silent(0, true);

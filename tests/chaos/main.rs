@@ -1,12 +1,17 @@
-//! Proves exclusion under random faults. Many processes contend for one lock of a redis-server that the test starts.
-//! Processes, connections, network paths and the server are stopped and killed meanwhile.
+//! Proves exclusion under random faults. Many processes contend for one lock of a redis-server that
+//! the test starts. Processes, connections, network paths and the server are stopped and killed
+//! meanwhile.
 //!
 //! * `PORTALOCK_CHAOS_SECONDS`: how long faults are injected (default 20).
 //! * `PORTALOCK_CHAOS_PROCESSES`: how many processes contend (default 12).
-//! * `PORTALOCK_CHAOS_FAILOVERS`: how many failovers and restarts the test of `reconnect` makes (default 102).
-//! * `PORTALOCK_CHAOS_SLOW_FAILOVERS`: how many it makes with the default settings of Sentinel and Cluster (default 12).
-//! * `PORTALOCK_CHAOS_MAX_PAUSE_FAILOVERS`: how many it makes with `max_pause` in the URL (default 16).
-//! * `PORTALOCK_SEED`: repeats the choice of faults of an earlier run. Their effects depend on the machine.
+//! * `PORTALOCK_CHAOS_FAILOVERS`: how many failovers and restarts the test of `reconnect` makes
+//!   (default 102).
+//! * `PORTALOCK_CHAOS_SLOW_FAILOVERS`: how many it makes with the default settings of Sentinel and
+//!   Cluster (default 12).
+//! * `PORTALOCK_CHAOS_MAX_PAUSE_FAILOVERS`: how many it makes with `max_pause` in the URL (default
+//!   16).
+//! * `PORTALOCK_SEED`: repeats the choice of faults of an earlier run. Their effects depend on the
+//!   machine.
 //! * `PORTALOCK_SERVER`: another server program.
 //!
 //! The parts:
@@ -15,7 +20,8 @@
 //! * [`checker`]: checks that no two hold the lock at the same time without a reason.
 //! * [`excuses`]: says which faults are such a reason.
 //! * [`faults`]: injects the faults.
-//! * [`failovers`]: replaces the master under processes with `reconnect`. Only `./dev soak chaos` runs it.
+//! * [`failovers`]: replaces the master under processes with `reconnect`. Only `./dev soak chaos`
+//!   runs it.
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,5 +1,5 @@
-//! A process that contends for the lock. It reports each step to the checker, and waits for the answer. So the checker
-//! knows of a release before another process can report that it has entered.
+//! A process that contends for the lock. It reports each step to the checker, and waits for the
+//! answer. So the checker knows of a release before another process can report that it has entered.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
@@ -17,7 +17,8 @@ pub const NAME: &str = "chaos";
 /// Short, so that many faults outlast it.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts a worker with this number. With `reconnect` it has the default times, and every second worker has a shared connection.
+/// Starts a worker with this number. With `reconnect` it has the default times, and every second
+/// worker has a shared connection.
 pub fn spawn(number: usize, url: &str, checker: &Path, seed: u64, reconnect: bool) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command

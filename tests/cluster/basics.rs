@@ -148,7 +148,8 @@ fn plain_and_sharded_channels_are_separate_locks() {
     assert!(plain.is_held() && sharded.is_held(), "the two locks exclude each other");
 }
 
-/// A ping may name a response channel in a slot of another node. That must not cost the holder its lock.
+/// A ping may name a response channel in a slot of another node. That must not cost the holder its
+/// lock.
 #[test]
 fn a_ping_with_a_response_channel_at_another_node_is_ignored() {
     needs!(ShardedPubsub);

@@ -60,8 +60,8 @@ fn moving_a_slot_ends_its_lock_and_serves_the_waiter() {
     assert_eq!(cluster.members(1, &name), 1);
 }
 
-/// Each check also asks for a write. The master refuses it while the key is already at the other node. That does not
-/// mean that the master is cut off.
+/// Each check also asks for a write. The master refuses it while the key is already at the other
+/// node. That does not mean that the master is cut off.
 #[test]
 fn a_half_moved_slot_keeps_its_lock() {
     needs!(ShardedPubsub);
@@ -113,7 +113,8 @@ fn a_manual_failover_ends_the_lock_and_serves_the_waiter() {
     assert!(waiter.token() > first);
     assert_eq!((cluster.members(1, &name), cluster.members(4, &name)), (0, 1));
 
-    // The old master is a replica now, and also serves subscriptions of its slots. No client takes it for the master.
+    // The old master is a replica now, and also serves subscriptions of its slots. No client takes
+    // it for the master.
     let other = lone_lock(&cluster.url_of(&[1]), &name);
     assert_eq!(other.try_acquire().unwrap_err().status(), Status::Locked);
     assert_eq!(client(&cluster.url_of(&[1])).holders(&name, LONG).unwrap().len(), 1);
@@ -149,8 +150,8 @@ fn after_a_master_dies_the_waiter_gets_the_lock() {
     assert_eq!(cluster.members(3, &name), 1);
 }
 
-/// All other nodes are stopped. So this master sees too few others, as if it were cut off. Its holder still reaches it,
-/// and its channels work.
+/// All other nodes are stopped. So this master sees too few others, as if it were cut off. Its
+/// holder still reaches it, and its channels work.
 #[test]
 fn a_master_without_a_majority_ends_its_locks() {
     needs!(ShardedPubsub);
@@ -179,7 +180,8 @@ fn a_master_without_a_majority_ends_its_locks() {
     println!("lost {after:?} after it was down: {}", loss.message);
     assert_eq!(loss.reason, LossReason::Demoted);
     assert!(loss.message.contains("reports that the cluster is down"), "{}", loss.message);
-    // One interval, and the time that the answer may take: the interval or the deadline, if that is shorter.
+    // One interval, and the time that the answer may take: the interval or the deadline, if that is
+    // shorter.
     assert!(after < every * 2 + Duration::from_secs(1), "{after:?}");
     assert!(unchecked.is_held(), "a lock without health checks does not notice");
     unchecked.verify(LONG).unwrap_err();
@@ -195,7 +197,8 @@ fn a_master_without_a_majority_ends_its_locks() {
     assert!(holder.is_held());
 }
 
-/// The node reports that the slot leaves while it handles commands for this slot. No acquire may fail from that.
+/// The node reports that the slot leaves while it handles commands for this slot. No acquire may
+/// fail from that.
 #[test]
 fn acquires_succeed_while_their_slot_moves() {
     needs!(ShardedPubsub);

@@ -1,4 +1,5 @@
-//! A holder with default options that is cut off from the masters. All clients have exactly the documented ACL rule.
+//! A holder with default options that is cut off from the masters. All clients have exactly the
+//! documented ACL rule.
 
 use crate::support::cluster::Cluster;
 use crate::support::cut_off::Topology;

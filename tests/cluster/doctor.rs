@@ -1,5 +1,5 @@
-//! The doctor on a cluster. Each test has one thing wrong. The doctor must find that, name the node, and find nothing
-//! else.
+//! The doctor on a cluster. Each test has one thing wrong. The doctor must find that, name the
+//! node, and find nothing else.
 
 use portalock::{Finding, Severity};
 
@@ -15,8 +15,8 @@ fn problems(url: &str, name: Option<&str>) -> Vec<Finding> {
     found
 }
 
-/// As [`problems`], but waits until there are this many. After a change, nodes need a second to report how
-/// much of its master's data a replica has.
+/// As [`problems`], but waits until there are this many. After a change, nodes need a second to
+/// report how much of its master's data a replica has.
 fn await_problems(count: usize, url: &str, name: Option<&str>) -> Vec<Finding> {
     let mut found = Vec::new();
     let done = || {

@@ -9,7 +9,8 @@ use crate::support::overlap::{Change, Hold, Trial};
 
 /// The interval of the health checks, and also their deadline.
 const EVERY: Duration = Duration::from_millis(500);
-/// How long a lock may outlive its master: one interval and one deadline, doubled for a slow machine.
+/// How long a lock may outlive its master: one interval and one deadline, doubled for a slow
+/// machine.
 const OVERLAP: Duration = Duration::from_secs(2);
 
 #[test]
@@ -44,8 +45,8 @@ fn two_holders_overlap_no_longer_than_documented() {
     check_tokens(&holds, &changes[2..]);
 }
 
-/// Tokens rise from hold to hold. The exception is a failover: the replica may not have heard of the last grants, and
-/// then gives their tokens again.
+/// Tokens rise from hold to hold. The exception is a failover: the replica may not have heard of
+/// the last grants, and then gives their tokens again.
 fn check_tokens(holds: &[Hold], forgetful: &[Change]) {
     let mut highest = 0;
     let mut forgetful = forgetful.iter().peekable();

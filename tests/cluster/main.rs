@@ -1,5 +1,5 @@
-//! Proves that locks work in a Redis Cluster, also while slots move and masters fail. The tests start six redis-servers
-//! on loopback: three masters with a replica each.
+//! Proves that locks work in a Redis Cluster, also while slots move and masters fail. The tests
+//! start six redis-servers on loopback: three masters with a replica each.
 //!
 //! `PORTALOCK_SERVER` names another server program.
 

@@ -45,7 +45,8 @@ fn a_cut_off_master_ends_its_lock_in_the_documented_time() {
         let waiter = scope.spawn(|| when("the waiter", "got x", &mut waiter));
         [holder.join().unwrap(), waiter.join().unwrap()]
     });
-    // The documented time (docs/failover.md): the master notices that it is alone, and the next check reports it.
+    // The documented time (docs/failover.md): the master notices that it is alone, and the next
+    // check reports it.
     let check = EVERY * 2;
     assert!(told < NODE_TIMEOUT * 3 / 2 + check + MARGIN, "the loss was reported after {told:?}");
     let overlap = told.saturating_sub(granted);

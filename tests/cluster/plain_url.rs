@@ -24,7 +24,8 @@ pub fn pinned(node: &Server) -> String {
     plain(node) + "?cluster_node=pinned"
 }
 
-/// Returns the URL of a user with the documented rule for one server, which allows no `CLUSTER INFO`.
+/// Returns the URL of a user with the documented rule for one server, which allows no
+/// `CLUSTER INFO`.
 fn as_documented_user(node: &Server, user: &str) -> String {
     let mut file = include_str!("../rules/server.acl").lines();
     let rule = file.find(|line| line.starts_with(&format!("ACL SETUSER {user}"))).unwrap();

@@ -52,7 +52,8 @@ fn waiters_get_offers_and_follow_their_slot_without_harm_to_other_locks() {
     let (queue, own) = (full_queue(url, &cluster.nodes[home]), client(url));
     let other = semaphore(&own, &cluster.name_at(home, "jobs-other"), 2);
     other.acquire(wait(LONG)).unwrap();
-    // The key of the queue has left, so the node redirects the script on the connection that both share.
+    // The key of the queue has left, so the node redirects the script on the connection that both
+    // share.
     cluster.begin_move(NAME, home, (home + 1) % 3);
     assert!(semaphore(&own, NAME, 8).acquire(wait(LONG / 30)).is_err());
     cluster.end_move(NAME, home, (home + 1) % 3);

@@ -1,4 +1,5 @@
-//! Holds with the option `reconnect` when their slot gets another master. All clients have exactly the documented ACL rules.
+//! Holds with the option `reconnect` when their slot gets another master. All clients have exactly
+//! the documented ACL rules.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -22,11 +22,12 @@ fn patient() -> LockOptions {
     options
 }
 
-/// How long an acquire waits for a stopped node before it is cancelled. A much shorter silence does not make the client doubt
-/// its slot map.
+/// How long an acquire waits for a stopped node before it is cancelled. A much shorter silence does
+/// not make the client doubt its slot map.
 const SILENCE: Duration = Duration::from_millis(500);
 
-/// Begins the only acquire of a client. Calls `meanwhile` when the acquire runs, and cancels it afterwards.
+/// Begins the only acquire of a client. Calls `meanwhile` when the acquire runs, and cancels it
+/// afterwards.
 fn cancelled(client: &Client, lock: &Lock, meanwhile: impl FnOnce()) -> Result<()> {
     thread::scope(|scope| {
         let acquire = scope.spawn(|| lock.acquire(wait(LONG)));

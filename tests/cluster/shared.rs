@@ -125,7 +125,8 @@ fn readers_and_a_waiter_on_one_membership_notice_the_move() {
     assert!(all_held(&others));
 }
 
-/// The wrong master redirects the client. Other locks on the connection to this master must not suffer.
+/// The wrong master redirects the client. Other locks on the connection to this master must not
+/// suffer.
 #[test]
 fn a_redirected_acquire_costs_no_other_lock() {
     needs!(ShardedPubsub);
@@ -147,7 +148,8 @@ fn a_redirected_acquire_costs_no_other_lock() {
     assert!(locks.iter().all(|locks| all_held(locks)));
 }
 
-/// A replica accepts subscriptions for its master's slots. A client that has joined there by mistake leaves again.
+/// A replica accepts subscriptions for its master's slots. A client that has joined there by
+/// mistake leaves again.
 #[test]
 fn a_client_leaves_a_replica_that_it_took_for_the_master() {
     needs!(ShardedPubsub);
@@ -201,8 +203,8 @@ fn a_silent_or_dead_master_ends_only_its_own_locks() {
     cluster.nodes[0].cont();
 }
 
-/// While the slots of one master are unserved, the other masters grant no lock either. Held locks there stay, except
-/// for their health checks.
+/// While the slots of one master are unserved, the other masters grant no lock either. Held locks
+/// there stay, except for their health checks.
 #[test]
 fn a_refused_acquire_in_a_failed_cluster_costs_no_other_lock() {
     needs!(ShardedPubsub);
@@ -227,7 +229,8 @@ fn a_refused_acquire_in_a_failed_cluster_costs_no_other_lock() {
     late.acquire(wait(LONG)).unwrap();
 }
 
-/// The channels of this master still work, but it refuses the write that goes with each health check.
+/// The channels of this master still work, but it refuses the write that goes with each health
+/// check.
 #[test]
 fn a_master_without_a_majority_ends_all_its_locks() {
     needs!(ShardedPubsub);
@@ -251,7 +254,8 @@ fn a_master_without_a_majority_ends_all_its_locks() {
     }
 }
 
-/// One check covers all locks. It uses the channel of each lock in turn, and needs no more rights than a lock does.
+/// One check covers all locks. It uses the channel of each lock in turn, and needs no more rights
+/// than a lock does.
 #[test]
 fn one_health_check_covers_all_locks_with_the_documented_rule() {
     needs!(ShardedPubsub);
@@ -283,8 +287,8 @@ fn one_health_check_covers_all_locks_with_the_documented_rule() {
     assert!(all_held(&locks));
 }
 
-/// Threads of two clients acquire and release while slots move. No acquire may fail from that, and locks in other slots
-/// must stay.
+/// Threads of two clients acquire and release while slots move. No acquire may fail from that, and
+/// locks in other slots must stay.
 #[test]
 fn a_storm_of_acquires_succeeds_while_slots_move() {
     needs!(ShardedPubsub);
@@ -328,7 +332,8 @@ fn a_storm_of_acquires_succeeds_while_slots_move() {
     assert!(wait_until(LONG, alone), "a member has not left its channel");
 }
 
-/// A node refuses the leave during a long script. Redis 7.2 to 8.0 also do while they move the slot.
+/// A node refuses the leave during a long script. Redis 7.2 to 8.0 also do while they move the
+/// slot.
 #[test]
 fn a_refused_leave_costs_no_lock_of_another_slot() {
     needs!(ShardedPubsub);

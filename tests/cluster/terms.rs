@@ -1,4 +1,5 @@
-//! A node proves its age whichever slots it has, and its scripts keep to the rules of managed services.
+//! A node proves its age whichever slots it has, and its scripts keep to the rules of managed
+//! services.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -46,7 +47,8 @@ fn a_change_of_slots_does_not_start_the_pause_again() {
     cluster.begin_move(&last, 3, 2);
     is_free_at_once(&url, &used);
     cluster.move_slot(&visitor, 1, 3);
-    // After a redirect, a script removes the entry of that attempt in the background. It would spoil the count below.
+    // After a redirect, a script removes the entry of that attempt in the background. It would
+    // spoil the count below.
     cluster.await_owner(slot_of(&cluster.nodes[3], &visitor), 3);
     for name in [&used, &unused, &visitor] {
         is_free_at_once(&url, name);
@@ -107,7 +109,8 @@ fn scripts_declare_their_keys_in_one_slot_and_do_not_call_info() {
     }
     assert!(touched > 50, "{touched}");
 
-    // With a URL for one node the keys are in different slots, which a script of this server may use undeclared.
+    // With a URL for one node the keys are in different slots, which a script of this server may
+    // use undeclared.
     settle(&node);
     is_free_at_once(&node.tcp_url(), "plain");
 }

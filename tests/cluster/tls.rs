@@ -126,7 +126,8 @@ fn nodes_can_be_known_by_host_name_only() {
     assert_eq!((cluster.members(1, &name), cluster.members(2, &name)), (0, 1));
 }
 
-/// Without a certificate a client is refused only by the nodes that ask for one. The error names them.
+/// Without a certificate a client is refused only by the nodes that ask for one. The error names
+/// them.
 #[test]
 fn a_node_can_require_a_client_certificate() {
     needs!(ShardedPubsub, Tls);

@@ -1,4 +1,5 @@
-//! Follows the advice about `max_pause` literally, with the settings of common charts, and checks what it promises.
+//! Follows the advice about `max_pause` literally, with the settings of common charts, and checks
+//! what it promises.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -27,8 +28,9 @@ fn leader(url: &str, name: &str, job: &str) -> Program {
     portalock(url).args(&["run", "--campaign", "--reconnect", "--grace", "5s", name, "-c", job])
 }
 
-/// Checks that the job is still the first one, after the master has had an `outage`. A busy machine can stretch the outage
-/// beyond the time that the advice is `meant_for`, and the hold may then end.
+/// Checks that the job is still the first one, after the master has had an `outage`. A busy machine
+/// can stretch the outage beyond the time that the advice is `meant_for`, and the hold may then
+/// end.
 fn assert_kept(running: &Running, outage: Duration, meant_for: Duration) {
     println!("the outage took {outage:?}");
     if is_exact() || outage < meant_for {
@@ -79,7 +81,8 @@ fn with_min_replicas_the_advised_max_pause_outlasts_a_planned_failover() {
         let all = client(&format!("{}?{query}", estate.url())).examine_reconnect(None, LONG);
         all.unwrap().into_iter().find(|finding| finding.subject == "max_pause")
     };
-    // With this parameter the pause is long enough for the doctor to offer `max_pause` to other servers.
+    // With this parameter the pause is long enough for the doctor to offer `max_pause` to other
+    // servers.
     assert_eq!(finding("reservation_time=60"), None);
     assert_eq!(finding("max_pause=11").unwrap().severity, Severity::Warning);
     let fix = finding("max_pause=8").unwrap().fix;

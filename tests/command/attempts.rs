@@ -25,7 +25,8 @@ fn start(server: &Server, words: &str) -> Running {
 fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
     for kind in KINDS {
         let server = Server::start();
-        // From afar, the waiter's answer comes before the verdict on a claim that has to be repeated.
+        // From afar, the waiter's answer comes before the verdict on a claim that has to be
+        // repeated.
         let far = Proxy::editing(server.port(), |piece| {
             if piece.is_request() {
                 std::thread::sleep(Duration::from_millis(30));

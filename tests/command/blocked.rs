@@ -85,8 +85,8 @@ fn a_signal_ends_the_run_while_stderr_is_blocked() {
     }
 }
 
-/// The library writes its log to the blocked pipe. It must still answer pings, for longer than a silent member keeps
-/// the lock.
+/// The library writes its log to the blocked pipe. It must still answer pings, for longer than a
+/// silent member keeps the lock.
 #[test]
 fn the_lock_is_kept_while_stderr_is_blocked() {
     let server = Server::start();

@@ -1,4 +1,5 @@
-//! The options, exit statuses and JSON fields of version 0.1.0. Scripts use them, so these lists only grow.
+//! The options, exit statuses and JSON fields of version 0.1.0. Scripts use them, so these lists
+//! only grow.
 
 use serde_json::Value;
 

@@ -25,7 +25,8 @@ fn problems(ended: &Ended) -> Vec<(String, String)> {
     pairs.filter(|(subject, severity)| severity != "fine" && subject != "round trip").collect()
 }
 
-/// The problems and the exit status that every server of this version gets. Redis 7.0 gets none, and 0.
+/// The problems and the exit status that every server of this version gets. Redis 7.0 gets none,
+/// and 0.
 static OF_VERSION: LazyLock<(Vec<(String, String)>, i32)> = LazyLock::new(|| {
     let server = Server::start();
     let ended = doctor(&server.url(), &["--json"]).run();
@@ -112,7 +113,8 @@ fn an_unreachable_server_is_an_error_and_no_finding() {
     assert_eq!(doctor("http://a", &[]).code(), 64);
 }
 
-/// At this distance the doctor's questions take more than 5 s. The three runs overlap, so that the test stays short.
+/// At this distance the doctor's questions take more than 5 s. The three runs overlap, so that the
+/// test stays short.
 #[test]
 fn the_doctor_goes_on_while_the_server_answers_unless_it_has_a_timeout() {
     let server = Server::start();

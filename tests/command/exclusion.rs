@@ -75,7 +75,8 @@ impl<'a> Scene<'a> {
         await_pid(self.dir.path().join("pid"))
     }
 
-    /// Calls `act` while another run waits. Returns the state in which that run finds the worker, or `gone`.
+    /// Calls `act` while another run waits. Returns the state in which that run finds the worker,
+    /// or `gone`.
     fn next_finds(&self, act: impl FnOnce()) -> String {
         let look = format!(
             "read pid name state rest </proc/{}/stat; echo ${{state:-gone}}",
@@ -226,8 +227,8 @@ fn a_stopped_portalock_leaves_no_background_process_stopped() {
     let worker = scene.worker();
     stop(run.pid());
     std::fs::write(scene.dir.path().join("end"), "").unwrap();
-    // The stop outlasts the session timeout and the least grace of 100 ms. A run that resumes near the end of its grace has no
-    // time for another health check, and reports a loss.
+    // The stop outlasts the session timeout and the least grace of 100 ms. A run that resumes near
+    // the end of its grace has no time for another health check, and reports a loss.
     std::thread::sleep(std::time::Duration::from_millis(2_200));
     assert!(wait_until(LONG, || is_stopped(worker)));
     run.signal(libc::SIGCONT);

@@ -1,5 +1,5 @@
-//! With `reconnect` and no session timeout, the command and the library outlast a failover that takes longer than their
-//! usual sessions.
+//! With `reconnect` and no session timeout, the command and the library outlast a failover that
+//! takes longer than their usual sessions.
 
 use portalock::LockOptions;
 
@@ -29,7 +29,8 @@ fn advice(url: &str, words: &[&str]) -> serde_json::Value {
     findings.find(|finding| finding["subject"] == "session_timeout").expect(&out).clone()
 }
 
-/// Checks that the doctor asks for a session of so many seconds: in general, for a shorter one, and for a holder with that.
+/// Checks that the doctor asks for a session of so many seconds: in general, for a shorter one, and
+/// for a holder with that.
 fn assert_advice(url: &str, name: &str, seconds: &str) {
     let enough = advice(url, &["--session-timeout", seconds]);
     assert_eq!(enough["severity"], "fine");
@@ -53,7 +54,8 @@ fn assert_advice(url: &str, name: &str, seconds: &str) {
     }
 }
 
-/// All names begin with `stem`, and are at the master that `fail` takes away. Some holds have the advised session of `seconds`.
+/// All names begin with `stem`, and are at the master that `fail` takes away. Some holds have the
+/// advised session of `seconds`.
 fn assert_kept(url: &str, stem: &str, seconds: u64, fail: impl FnOnce()) {
     let mut options = LockOptions::new();
     options.reconnect(true).fencing(true);

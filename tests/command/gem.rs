@@ -9,7 +9,8 @@ const WARNING: &str = "than REDIS_URL";
 /// Makes two clients, so that a warning could come twice.
 const TASK: &str = "Portalock.client.close; Portalock.synchronize('a') { puts 'holds' }";
 
-/// Runs a task whose application has `redis_url`. The run is given the URL of `server` in its environment.
+/// Runs a task whose application has `redis_url`. The run is given the URL of `server` in its
+/// environment.
 fn task(server: &Server, redis_url: &str, words: &[&str], before: &str) -> Ended {
     let mut run = portalock(server).args(words).args(&["ruby", "-rportalock", "-I"]);
     run.env("REDIS_URL", redis_url).env("PORTALOCK_LIBRARY", library().to_str().unwrap());

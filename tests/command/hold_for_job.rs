@@ -6,7 +6,8 @@ use crate::signals::is_stopped;
 use crate::support::{Server, signal, wait_until};
 use crate::terminal::shell;
 
-/// Waits until the process in its first argument is gone. Then prints its own id, and reports signals.
+/// Waits until the process in its first argument is gone. Then prints its own id, and reports
+/// signals.
 const DAEMON: &str = "trap 'echo reloads' HUP; trap 'echo stops; exit' TERM INT; \
     while kill -0 $1 2>/dev/null; do sleep 0.01; done; echo daemon $$ runs; while :; do sleep 0.01; done";
 

@@ -1,4 +1,5 @@
-//! A wait that a fault blocks for 10 s says so once. A wait for a holder, a period or a pause does not.
+//! A wait that a fault blocks for 10 s says so once. A wait for a holder, a period or a pause does
+//! not.
 
 use std::time::Duration;
 
@@ -43,7 +44,8 @@ fn only_a_fault_that_blocks_a_wait_is_reported_and_only_once() {
     dying.kill();
     let told_at_once = portalock(&dying).args(&["run", "--campaign", "job", "true"]).start();
 
-    // One address stands for three sentinels. The master answers a ping, but `max_pause` needs a majority.
+    // One address stands for three sentinels. The master answers a ping, but `max_pause` needs a
+    // majority.
     let estate = Estate::start();
     let url = format!("{}?max_pause=8", estate.url_of(&[0]));
     let blocked = [&["a"][..], &["--campaign", "b"], &["--permits=2", "c"], &["--with=d", "e"]]

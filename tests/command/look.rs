@@ -221,7 +221,8 @@ fn control_characters_in_a_label_are_replaced() {
     assert!(ended.out.ends_with("  a\u{fffd}b\u{fffd}c\u{fffd}d\n"), "{ended:?}");
 }
 
-/// A plain subscriber counts as a member and answers no ping. Each command reports it, and names the connection.
+/// A plain subscriber counts as a member and answers no ping. Each command reports it, and names
+/// the connection.
 #[test]
 fn every_command_reports_a_plain_subscriber() {
     let server = Server::start();
@@ -251,7 +252,8 @@ fn every_command_reports_a_plain_subscriber() {
         ended.err.lines().count() == 2 && ended.err.contains(&who)
     };
     assert!(wait_names_it(&["-n"]));
-    // When its time is over, the command has only 100 ms for this hint, and a busy server can take longer.
+    // When its time is over, the command has only 100 ms for this hint, and a busy server can take
+    // longer.
     assert!(wait_until(LONG, || wait_names_it(&["-w", "0.5"])));
     let waiting = portalock(&server).args(&["wait", "x"]).start();
     waiting.await_err(&who);

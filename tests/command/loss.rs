@@ -15,7 +15,8 @@ use crate::support::{Server, field, is_alive, process_state, wait_until};
 const STUBBORN: &str = "trap 'echo told' TERM; echo in; while :; do sleep 0.01; done";
 const POLITE: &str = "trap 'echo told; exit 3' TERM; echo in; while :; do sleep 0.01; done";
 
-/// Returns a script for a command that outlives SIGTERM, and a file whose removal lets the command finish.
+/// Returns a script for a command that outlives SIGTERM, and a file whose removal lets the command
+/// finish.
 fn gated_script() -> (String, NamedTempFile) {
     let gate = NamedTempFile::new().unwrap();
     let wait = format!("while [ -e '{}' ]; do sleep 0.01; done", gate.path().display());
@@ -263,8 +264,9 @@ fn a_second_signal_during_the_grace_period_kills_the_rest() {
     let script = "echo $$; (trap '' TERM; trap 'echo heard' HUP; echo in; while :; do sleep 0.05; done) & wait";
     let running = run_and_lose(&server, &["--grace=300"], script);
     running.await_err("portalock ends the command");
-    // Only signals after the command's end count. The guard collects the command and then reports that to portalock, so
-    // portalock knows of the end when first the guard and then portalock sleep again.
+    // Only signals after the command's end count. The guard collects the command and then reports
+    // that to portalock, so portalock knows of the end when first the guard and then portalock
+    // sleep again.
     let command = running.out().lines().next().unwrap().parse().unwrap();
     assert!(wait_until(LONG, || process_state(command).is_none()));
     for pid in [child_of(running.pid()).unwrap(), running.pid()] {

@@ -1,5 +1,5 @@
-//! What differs on macOS. `./dev check` also runs these tests with `--cfg like_macos`. Those of the library are here too, so
-//! that it has to compile only one suite.
+//! What differs on macOS. `./dev check` also runs these tests with `--cfg like_macos`. Those of the
+//! library are here too, so that it has to compile only one suite.
 
 use crate::support::Server;
 use crate::support::program::Program;
@@ -40,7 +40,8 @@ fn only_a_forked_child_takes_its_roots_from_the_bundle() {
     }
 }
 
-/// The test plays the terminal emulator, so its `kill` looks like Ctrl-C on macOS. The job would have that signal already.
+/// The test plays the terminal emulator, so its `kill` looks like Ctrl-C on macOS. The job would
+/// have that signal already.
 #[cfg(like_macos)]
 #[test]
 fn a_sigint_from_the_terminal_emulator_is_not_passed_on() {

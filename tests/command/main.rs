@@ -1,5 +1,6 @@
-//! Proves that the command `portalock` does what its help and docs/command.md say: exit statuses, signals, terminals,
-//! secrets and lost locks. The tests run the real binary against a redis-server that each test starts.
+//! Proves that the command `portalock` does what its help and docs/command.md say: exit statuses,
+//! signals, terminals, secrets and lost locks. The tests run the real binary against a redis-server
+//! that each test starts.
 //!
 //! `PORTALOCK_SERVER` names another server program.
 

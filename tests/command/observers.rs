@@ -1,4 +1,5 @@
-//! What `holders`, `list`, `wait`, `leader` and `evict` say of semaphores, and of members that stand still.
+//! What `holders`, `list`, `wait`, `leader` and `evict` say of semaphores, and of members that
+//! stand still.
 
 use std::collections::HashMap;
 

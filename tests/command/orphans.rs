@@ -1,5 +1,5 @@
-//! Orphans: processes whose parent has ended. As process 1 of a container, or as a subreaper, portalock becomes
-//! their parent, and has to collect their exit status.
+//! Orphans: processes whose parent has ended. As process 1 of a container, or as a subreaper,
+//! portalock becomes their parent, and has to collect their exit status.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;

@@ -60,7 +60,8 @@ fn the_doctor_reports_the_pause_that_holders_shows() {
 #[test]
 fn the_status_line_counts_a_pause_down() {
     let server = Server::start();
-    // With this parameter, as with sentinels, the first request leaves nothing for observers to see.
+    // With this parameter, as with sentinels, the first request leaves nothing for observers to
+    // see.
     let url = format!("{}?fixed_server=yes", server.url());
     let words = format!("--url {url} run --reconnect --session-timeout=36 --grace=5 job true");
     let mut terminal = on_terminal(&server, 120, &Vec::from_iter(words.split(' ')));

@@ -1,4 +1,5 @@
-//! `--hold-at-least`: a job runs once in its period, whatever becomes of the process that has run it.
+//! `--hold-at-least`: a job runs once in its period, whatever becomes of the process that has run
+//! it.
 
 use std::time::{Duration, Instant};
 

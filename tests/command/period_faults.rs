@@ -1,4 +1,5 @@
-//! `--hold-at-least` when the server cannot show a period, loses it, or stores one whose job does not start.
+//! `--hold-at-least` when the server cannot show a period, loses it, or stores one whose job does
+//! not start.
 
 use std::net::Shutdown;
 use std::sync::mpsc::{Receiver, channel};
@@ -44,8 +45,9 @@ fn no_job_runs_again_while_the_server_loads_its_period() {
     assert!(!has_run(&server));
 }
 
-/// Starts a run, and returns when the server has its command for the period, but has not executed it. The receiver gets a message
-/// when the end of that command's connection has reached the run's socket.
+/// Starts a run, and returns when the server has its command for the period, but has not executed
+/// it. The receiver gets a message when the end of that command's connection has reached the run's
+/// socket.
 fn storing(server: &Server) -> (Running, Receiver<()>) {
     // An earlier pause would hold up the test message of the new connection.
     let admin = Arc::new(Mutex::new(Some(server.connection())));

@@ -61,8 +61,8 @@ impl Program {
     }
 }
 
-/// Puts a program into a session of its own, without a terminal. Resets the signals that the caller of the tests
-/// ignores or blocks.
+/// Puts a program into a session of its own, without a terminal. Resets the signals that the caller
+/// of the tests ignores or blocks.
 pub fn in_new_session(command: &mut Command) {
     // SAFETY: plain system calls between fork and exec.
     unsafe {

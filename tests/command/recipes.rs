@@ -1,4 +1,5 @@
-//! Semaphores, lock sets, elections, `list` and `evict`, with processes that are killed and cut off.
+//! Semaphores, lock sets, elections, `list` and `evict`, with processes that are killed and cut
+//! off.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -31,13 +32,15 @@ impl Journal {
         program.arg("run").args(&words.split(' ').collect::<Vec<_>>()).args(&["-c", &line]).start()
     }
 
-    /// Notes the end of a job that the test is about to kill or to disconnect. Its lock is free at once.
+    /// Notes the end of a job that the test is about to kill or to disconnect. Its lock is free at
+    /// once.
     fn excuse(&self, things: &str) {
         let mut file = std::fs::File::options().append(true).open(&self.0).unwrap();
         file.write_all(format!("out {things}\n").as_bytes()).unwrap();
     }
 
-    /// Fails if a thing had two holders. Returns how many jobs ran, and the most things that were held at a time.
+    /// Fails if a thing had two holders. Returns how many jobs ran, and the most things that were
+    /// held at a time.
     fn judge(&self) -> (usize, usize) {
         let text = std::fs::read_to_string(&self.0).unwrap();
         let (mut held, mut most) = (BTreeSet::new(), 0);
@@ -320,7 +323,8 @@ fn options_that_contradict_each_other_are_refused() {
     }
 }
 
-/// With RESP2 the commands for the permits take turns, which takes longer than the server has for one answer.
+/// With RESP2 the commands for the permits take turns, which takes longer than the server has for
+/// one answer.
 #[test]
 fn a_run_gets_free_permits_from_a_distant_server_with_resp2() {
     let server = Server::start();

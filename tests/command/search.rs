@@ -5,7 +5,8 @@ use crate::portalock;
 use crate::process::{LONG, Program, Running, await_pid};
 use crate::support::{Server, is_alive, signal, skip, wait_until};
 
-/// A job whose first and last thread each start a worker in a new session. Its argument is the number of threads between them.
+/// A job whose first and last thread each start a worker in a new session. Its argument is the
+/// number of threads between them.
 const THREADS: &str = "
 import _thread, subprocess, sys, time
 def worker(name):

@@ -1,4 +1,5 @@
-//! URLs that lead to a replica, to an untested server, or to another database than the other members use.
+//! URLs that lead to a replica, to an untested server, or to another database than the other
+//! members use.
 
 use serde_json::Value;
 

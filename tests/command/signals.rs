@@ -91,7 +91,8 @@ fn a_signal_ends_the_wait() {
 #[test]
 fn a_signal_that_is_ignored_at_the_start_stays_ignored() {
     let server = Server::start();
-    // The command waits until the signal is sent, and then for a time in which the signal must not end it.
+    // The command waits until the signal is sent, and then for a time in which the signal must not
+    // end it.
     let script = "trap '' HUP; exec \"$0\" run x -c 'echo in; cat; sleep 0.5; echo out'";
     let mut program = crate::process::Program::new("/bin/sh").args(&["-c", script]);
     program.env("PORTALOCK_URL", &server.url());

@@ -1,4 +1,5 @@
-//! What `holders` and `doctor --lock` say of a lock that seems stuck, or that seems free in the wrong place.
+//! What `holders` and `doctor --lock` say of a lock that seems stuck, or that seems free in the
+//! wrong place.
 
 use serde_json::Value;
 
@@ -24,7 +25,8 @@ fn diagnosis(server: &Server) -> (i32, Value) {
     (ended.code(), found.unwrap_or_else(|| panic!("{said}")).clone())
 }
 
-/// Checks that the doctor warns, and that `holders` gives the same advice outside its standard output. Returns the finding.
+/// Checks that the doctor warns, and that `holders` gives the same advice outside its standard
+/// output. Returns the finding.
 fn warning(server: &Server, status_of_holders: i32) -> [String; 3] {
     let (code, finding) = diagnosis(server);
     assert!(code == 1 && finding["severity"] == "warning", "{code}: {finding}");

@@ -184,7 +184,8 @@ fn the_status_line_adds_no_member_and_few_messages() {
         terminal.read(Duration::from_millis(100));
         assert_eq!(server.members("x"), 2);
     }
-    // Each second: one question and two answers. In addition the waiter's own ping and its two answers.
+    // Each second: one question and two answers. In addition the waiter's own ping and its two
+    // answers.
     let most = 6 * (begun.elapsed().as_secs() + 2);
     let count = published(&server) - before;
     assert!(count <= most, "{count} of {most}");
@@ -361,7 +362,8 @@ fn a_loss_on_a_terminal_ends_the_children_of_the_command() {
 fn a_command_that_ignores_ctrl_z_keeps_its_lock() {
     let server = Server::start();
     let mut shell = shell(&server);
-    // The shell starts no program here. Between fork and exec, a child of bash does not ignore the signal.
+    // The shell starts no program here. Between fork and exec, a child of bash does not ignore the
+    // signal.
     shell.type_in("$portalock run --session-timeout=2 --grace=0 x -c 'trap \"\" TSTP; echo i\"\"n; read line'\n");
     shell.await_shown("in\r\n");
     shell.type_in("\x1a");
@@ -382,7 +384,8 @@ fn a_command_that_stops_itself_stops_the_job() {
     assert!(wait_until(LONG, || server.members("x") == 0));
 }
 
-/// `xterm -e portalock run ...` leads its session. Only the leader learns that the terminal has closed.
+/// `xterm -e portalock run ...` leads its session. Only the leader learns that the terminal has
+/// closed.
 #[test]
 fn a_closed_terminal_ends_the_command() {
     let server = Server::start();

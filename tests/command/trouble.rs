@@ -25,7 +25,8 @@ fn without_a_server_the_command_fails_at_once() {
     assert!(begun.elapsed() < LONG);
 }
 
-/// The command has a network of its own, because another program's server may listen at the default address of this host.
+/// The command has a network of its own, because another program's server may listen at the default
+/// address of this host.
 #[test]
 #[cfg(target_os = "linux")]
 fn a_refusal_at_the_default_address_says_that_it_is_the_default() {
@@ -98,8 +99,8 @@ fn a_silent_server_or_holder_does_not_extend_the_timeout() {
     server.cont();
 }
 
-/// A server that closes the first connection and is silent on the others. Returns its URL and the number of
-/// connections.
+/// A server that closes the first connection and is silent on the others. Returns its URL and the
+/// number of connections.
 fn mute_server() -> (String, Arc<AtomicUsize>) {
     let count = Arc::new(AtomicUsize::new(0));
     let own = count.clone();

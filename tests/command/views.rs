@@ -1,4 +1,5 @@
-//! All verbs agree on who holds a name: for each kind of lock, in each state. What `reap` and `evict` report is true.
+//! All verbs agree on who holds a name: for each kind of lock, in each state. What `reap` and
+//! `evict` report is true.
 
 use std::time::Duration;
 

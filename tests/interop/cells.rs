@@ -1,4 +1,5 @@
-//! portalock and each version of portalocker take turns on one lock. Each test runs once for each version.
+//! portalock and each version of portalocker take turns on one lock. Each test runs once for each
+//! version.
 
 use std::time::{Duration, Instant};
 
@@ -112,7 +113,8 @@ fn portalock_crashes(version: Version) {
     theirs.await_line("got x", LONG);
 }
 
-/// A stopped portalocker is reaped after about a second. Version 4.4 and later report the loss when they continue.
+/// A stopped portalocker is reaped after about a second. Version 4.4 and later report the loss when
+/// they continue.
 fn portalocker_is_stopped(version: Version) {
     let Pair { _server, mut ours, mut theirs } = pair(version);
     theirs.expect("x", "got x");
@@ -126,8 +128,8 @@ fn portalocker_is_stopped(version: Version) {
     }
 }
 
-/// A waiting writer holds back later readers as long as they see it. portalocker's writer is on the lock channel
-/// only while it asks. So a reader may overtake it, but it must still be served.
+/// A waiting writer holds back later readers as long as they see it. portalocker's writer is on the
+/// lock channel only while it asks. So a reader may overtake it, but it must still be served.
 fn a_portalocker_writer_before_a_portalock_reader(version: Version) {
     let server = Server::start();
     let mut holder = Worker::spawn(&server.tcp_url(), NAME);

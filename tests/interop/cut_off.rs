@@ -1,4 +1,5 @@
-//! portalocker does not read the time that a holder announces. Its `unavailable_timeout` has to be longer.
+//! portalocker does not read the time that a holder announces. Its `unavailable_timeout` has to be
+//! longer.
 
 use std::thread::sleep;
 use std::time::Instant;

@@ -1,6 +1,6 @@
-//! Proves that portalock and the real portalocker share a lock: exclusion, turns, crashes, fencing tokens and user
-//! rights. The tests run processes of portalocker 3.2.0, 4.0.0, 4.1.0, 4.4.2 and 4.5.0 against a redis-server that each
-//! test starts.
+//! Proves that portalock and the real portalocker share a lock: exclusion, turns, crashes, fencing
+//! tokens and user rights. The tests run processes of portalocker 3.2.0, 4.0.0, 4.1.0, 4.4.2 and
+//! 4.5.0 against a redis-server that each test starts.
 //!
 //! * `PORTALOCK_PEERS`: the folder in which portalocker is installed (`./dev test` does that).
 //! * `PORTALOCK_SERVER`: another server program.

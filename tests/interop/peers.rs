@@ -19,7 +19,8 @@ pub enum Version {
     V4_1_0,
     /// Announces elections, confirms promotions and reports losses.
     V4_4_2,
-    /// Refuses answers that contradict each other, and tries again at once if another waiter leaves.
+    /// Refuses answers that contradict each other, and tries again at once if another waiter
+    /// leaves.
     V4_5_0,
 }
 
@@ -42,7 +43,8 @@ impl Version {
         self != V3_2_0
     }
 
-    /// Whether it waits for a member that has left before its ping, and then ends all that have come since.
+    /// Whether it waits for a member that has left before its ping, and then ends all that have
+    /// come since.
     pub fn ends_live_members(self) -> bool {
         matches!(self, V4_0_0 | V4_1_0)
     }

@@ -1,7 +1,7 @@
 //! Storms: readers and writers of both libraries acquire and release as fast as they can.
 //!
-//! The server checks exclusion: a script counts each section in and out. A section that begins beside an incompatible
-//! one counts as an overlap.
+//! The server checks exclusion: a script counts each section in and out. A section that begins
+//! beside an incompatible one counts as an overlap.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -25,7 +25,8 @@ const SECTION: &str = "
     end
     return 0";
 
-/// For how much longer a process with portalocker tries to get its sections. One attempt can cost it 5 s.
+/// For how much longer a process with portalocker tries to get its sections. One attempt can cost
+/// it 5 s.
 const OVERTIME: Duration = Duration::from_secs(80);
 
 struct Storm {
@@ -38,7 +39,8 @@ struct Storm {
 #[derive(Debug, Default)]
 struct Part {
     served: u64,
-    /// The holds that it has lost: the name of the connection, if it was still known, and the error.
+    /// The holds that it has lost: the name of the connection, if it was still known, and the
+    /// error.
     lost: Vec<(Option<String>, Error)>,
 }
 
@@ -77,8 +79,9 @@ fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> Part {
     part
 }
 
-/// The result that a worker reports. Versions before 4.2 sometimes end each other's connections. Then their reader
-/// threads die, and the processes continue. (The test asserts that portalock ends no connection.)
+/// The result that a worker reports. Versions before 4.2 sometimes end each other's connections.
+/// Then their reader threads die, and the processes continue. (The test asserts that portalock ends
+/// no connection.)
 fn result_of(worker: &Worker, span: Duration) -> String {
     loop {
         let said = worker.line(span * 3 + OVERTIME).expect("no result");
@@ -145,19 +148,20 @@ fn storm_of(ours: u64, theirs: u64, version: Version) {
     let urls = [server.tcp_url(), server.tcp_url(), format!("{}?protocol=resp2", server.tcp_url())];
     let mut theirs: Vec<Worker> = (0..theirs).map(|_| version.spawn(&server, NAME)).collect();
     let shares = if version.has_readers() { 50 } else { 0 };
-    // A probe of 4.0 and 4.1 takes 100 ms for each member, and fails if a member comes or goes meanwhile.
-    // Without pauses three of them hardly ever get the lock.
+    // A probe of 4.0 and 4.1 takes 100 ms for each member, and fails if a member comes or goes
+    // meanwhile. Without pauses three of them hardly ever get the lock.
     let think = if matches!(version, V4_0_0 | V4_1_0) { 1_500 } else { 400 };
     let is_crowd = ours > 10;
     for (seed, worker) in theirs.iter_mut().enumerate() {
-        // portalocker does not read the time that our members announce. But it also waits that long for each member
-        // that has left. In a crowd, hardly a section would run.
+        // portalocker does not read the time that our members announce. But it also waits that long
+        // for each member that has left. In a crowd, hardly a section would run.
         if !is_crowd {
             worker.expect("set unavailable_timeout 5", "set");
         }
         worker.tell(&format!("storm {seconds} {seed} {shares} {think} 1 {}", OVERTIME.as_secs()));
     }
-    // A hundred clients keep the processors busy, so a live member may be silent for more than a second.
+    // A hundred clients keep the processors busy, so a live member may be silent for more than a
+    // second.
     let mut options = LockOptions::new();
     if is_crowd {
         options.unavailable_timeout(span).unwrap().session_timeout(span).unwrap();

@@ -1,4 +1,5 @@
-//! portalock sends only pings on the lock channel. Any other message kills the reader thread of portalocker 3.2.0.
+//! portalock sends only pings on the lock channel. Any other message kills the reader thread of
+//! portalocker 3.2.0.
 
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -12,7 +13,8 @@ use crate::{LONG, ms};
 
 const NAME: &str = "old";
 
-/// 3,600 rounds: one for each second of an hour. Each acquires, gives up, cancels or asks who holds.
+/// 3,600 rounds: one for each second of an hour. Each acquires, gives up, cancels or asks who
+/// holds.
 #[test]
 fn a_holder_of_3_2_0_survives_an_hour_of_portalock_traffic() {
     let server = Server::start();
@@ -71,13 +73,15 @@ fn fail_to_acquire(client: &Client, number: usize, rounds: usize) {
     }
 }
 
-/// Records all messages on the lock channel with a pattern subscription, which does not count as a member.
+/// Records all messages on the lock channel with a pattern subscription, which does not count as a
+/// member.
 struct Listener {
     thread: JoinHandle<Vec<String>>,
 }
 
 impl Listener {
-    /// A message on this channel ends the recording. The server delivers it after all earlier messages.
+    /// A message on this channel ends the recording. The server delivers it after all earlier
+    /// messages.
     const END: &str = "end-of-recording";
 
     fn to(server: &Server) -> Self {

@@ -13,7 +13,8 @@ use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms};
 
-/// 3.2.0 waits off the lock channel, and gets the lock only when the channel is empty. So portalock has to leave it.
+/// 3.2.0 waits off the lock channel, and gets the lock only when the channel is empty. So portalock
+/// has to leave it.
 #[test]
 fn a_waiter_of_3_2_0_is_served_beside_a_busy_queue() {
     let server = Server::start();

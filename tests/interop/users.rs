@@ -1,4 +1,5 @@
-//! One server user for both libraries: the rules of `docs/operations.md` and the addition in `docs/migrating.md`.
+//! One server user for both libraries: the rules of `docs/operations.md` and the addition in
+//! `docs/migrating.md`.
 
 use std::process::Command;
 

@@ -1,4 +1,5 @@
-//! The files of `src` use each other in one direction: there is no circle of files, and no layer reaches up.
+//! The files of `src` use each other in one direction: there is no circle of files, and no layer
+//! reaches up.
 
 mod parking;
 mod retries;
@@ -9,8 +10,8 @@ use std::path::Path;
 
 use sources::{Arrow, arrows};
 
-/// Each layer, and those that it may use. A layer is a folder at the top of `src`, or one of [`INNER_LAYERS`]. What is not in here may use
-/// everything.
+/// Each layer, and those that it may use. A layer is a folder at the top of `src`, or one of
+/// [`INNER_LAYERS`]. What is not in here may use everything.
 const LAYERS: [(&str, &str); 17] = [
     ("protocol", ""),
     ("base", "protocol"),

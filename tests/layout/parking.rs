@@ -1,7 +1,9 @@
-//! On macOS, a thread that parks before and after a fork crashes. src/base/oneshot.rs has the safe way to wait.
+//! On macOS, a thread that parks before and after a fork crashes. src/base/oneshot.rs has the safe
+//! way to wait.
 //!
-//! A contended `RwLock` can still park: if one thread reads an object while another frees it, changes its options or begins an
-//! acquire. That would have to happen to the forking thread both before and after the fork.
+//! A contended `RwLock` can still park: if one thread reads an object while another frees it,
+//! changes its options or begins an acquire. That would have to happen to the forking thread both
+//! before and after the fork.
 
 use std::path::Path;
 
@@ -22,7 +24,8 @@ const EXEMPT: [&str; 4] = [
     "src/bin",
     // Only a thread that each process starts for itself receives from the channel.
     "src/runtime/dispatch.rs",
-    // Its `Once` is complete before the library does anything else, so a child does not wait for it again.
+    // Its `Once` is complete before the library does anything else, so a child does not wait for it
+    // again.
     "src/base/fork.rs",
     // Only the simulator has this file.
     "src/redis/resp/catalog.rs",

@@ -1,10 +1,13 @@
-//! Proves that a disturbance of many locks does not become a storm. One process holds the locks, and another one waits for
-//! each. Every row of [`table`] runs with each [`Kind`] of lock, beside the clients and keys of other programs. [`verdict`]
-//! judges the counts. From 200 locks on, as in `./dev soak load`, it also compares them with a tenth of the locks on empty servers.
+//! Proves that a disturbance of many locks does not become a storm. One process holds the locks,
+//! and another one waits for each. Every row of [`table`] runs with each [`Kind`] of lock, beside
+//! the clients and keys of other programs. [`verdict`] judges the counts. From 200 locks on, as in
+//! `./dev soak load`, it also compares them with a tenth of the locks on empty servers.
 //!
 //! * `PORTALOCK_LOAD_LOCKS` sets the number of locks.
-//! * `PORTALOCK_LOAD_AT_ONCE` says how many locks the cases that run side by side may have together.
-//! * `PORTALOCK_LOAD_ONLY` chooses the cases with this text in their names, such as `restart, shared`.
+//! * `PORTALOCK_LOAD_AT_ONCE` says how many locks the cases that run side by side may have
+//!   together.
+//! * `PORTALOCK_LOAD_ONLY` chooses the cases with this text in their names, such as
+//!   `restart, shared`.
 
 #[path = "../support/mod.rs"]
 #[macro_use]

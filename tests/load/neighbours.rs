@@ -1,4 +1,5 @@
-//! The subscribers and keys of other programs at a server. They make each list of all clients or keys expensive.
+//! The subscribers and keys of other programs at a server. They make each list of all clients or
+//! keys expensive.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

@@ -1,4 +1,5 @@
-//! A process with one client and many locks. Like a daemon, it wants all of them, and asks again for each that it loses.
+//! A process with one client and many locks. Like a daemon, it wants all of them, and asks again
+//! for each that it loses.
 
 use std::fmt;
 use std::process::Command;

@@ -16,7 +16,8 @@ const LONG: Duration = Duration::from_secs(60);
 const SLOWING_DOWN: Duration = Duration::from_secs(2);
 /// For how long the load at rest is measured.
 const WINDOW: Duration = Duration::from_secs(1);
-/// The descriptors that a program may keep without locks: its pool, those to sentinels, and those of any process.
+/// The descriptors that a program may keep without locks: its pool, those to sentinels, and those
+/// of any process.
 pub const SPARE_DESCRIPTORS: u64 = 32;
 
 #[derive(Clone, Copy)]

@@ -7,7 +7,8 @@ use crate::support::reconnect::{settle, settle_cluster};
 use crate::support::sentinel::{Estate, MASTER};
 use crate::support::{Server, process::LONG, wait_until};
 
-/// None of them fails over by itself, because a busy machine could then add a disturbance of its own.
+/// None of them fails over by itself, because a busy machine could then add a disturbance of its
+/// own.
 pub enum Servers {
     Single(Server),
     Sentinels(Estate),
@@ -103,7 +104,8 @@ impl Servers {
     }
 }
 
-/// What servers have done. That includes their talk with each other, and the few questions of the test.
+/// What servers have done. That includes their talk with each other, and the few questions of the
+/// test.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Work {
     pub commands: u64,

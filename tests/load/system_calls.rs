@@ -1,5 +1,6 @@
-//! Counts the connections, threads and look-ups of this process, by standing in for functions of the C library. A server cannot
-//! count the connections that fail, and samples would miss threads that live for a millisecond.
+//! Counts the connections, threads and look-ups of this process, by standing in for functions of
+//! the C library. A server cannot count the connections that fail, and samples would miss threads
+//! that live for a millisecond.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -90,7 +91,8 @@ fn entries(folder: &str) -> u64 {
     std::fs::read_dir(folder).unwrap().count() as u64
 }
 
-/// Lets this process and its children open at least so many files. Returns `false` if the system does not allow it.
+/// Lets this process and its children open at least so many files. Returns `false` if the system
+/// does not allow it.
 pub fn allow_descriptors(count: u64) -> bool {
     let limit = getrlimit(Resource::Nofile);
     let current = limit.current.map(|current| current.max(count));

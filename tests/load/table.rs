@@ -26,12 +26,14 @@ pub struct Row {
     pub connects_per_lock: u64,
     /// How many more they may try in each second of the recovery, however many locks they have.
     pub connects_per_second: u64,
-    /// How often each acquire may begin anew, with a connection and a join, because the server refuses it only after the login.
+    /// How often each acquire may begin anew, with a connection and a join, because the server
+    /// refuses it only after the login.
     pub joins_per_lock_and_second: u64,
     pub thread_starts_per_second: u64,
     /// The most threads of one program, with two of its own.
     pub threads: u64,
-    /// Whether a waiter may find a holder that it has not met. Its client may then list all subscribers once a second.
+    /// Whether a waiter may find a holder that it has not met. Its client may then list all
+    /// subscribers once a second.
     pub has_new_holders: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Judges the counts of a case. The limits are the same for each number of locks. Those of polls and retries grow with the
-//! time that the run has taken, so a slow machine does not fail them.
+//! Judges the counts of a case. The limits are the same for each number of locks. Those of polls
+//! and retries grow with the time that the run has taken, so a slow machine does not fail them.
 
 use crate::program::Kind;
 use crate::scene::{Outcome, SPARE_DESCRIPTORS};
@@ -67,14 +67,16 @@ fn budget(row: &Row, kind: Kind, outcome: &Outcome) -> Vec<Limit> {
         limit("thread starts", cost.thread_starts, row.thread_starts_per_second as f64 * seconds),
         limit("threads", outcome.threads, row.threads as f64),
         limit("look-ups at a time", outcome.lookups, 10.0),
-        // A lock may have its new socket, the one that has failed, and that of a lost hold, which stays for the grace.
+        // A lock may have its new socket, the one that has failed, and that of a lost hold, which
+        // stays for the grace.
         limit("descriptors", outcome.descriptors, 3.0 * own_connections + SPARE_DESCRIPTORS as f64),
         limit("losses", outcome.losses, if is_kept { 0.0 } else { PROGRAMS * locks }),
         limit("keys left", outcome.keys, 2.0 * locks + 16.0),
     ]
 }
 
-/// Only the large size has neighbours. So this fails if the cost of a lock grows with them, or with the other locks.
+/// Only the large size has neighbours. So this fails if the cost of a lock grows with them, or with
+/// the other locks.
 fn growth(row: &Row, small: &Outcome, large: &Outcome) -> Vec<Limit> {
     let longer = (large.cost.seconds / small.cost.seconds).max(1.0);
     let factor = TOLERANCE * longer * large.locks as f64 / small.locks as f64;

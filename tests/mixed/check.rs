@@ -1,8 +1,9 @@
 //! Checks the journal and the counter that the workers leave behind.
 //!
-//! A line is `EVENT LABEL TOKEN NANOSECONDS`, with one clock for all processes. A worker writes `want` before an
-//! acquire, `enter` and `leave` while it holds the lock, and `lost` if the lock is lost. The test writes `kill` for a
-//! worker in its section, after it has stopped the worker and before it kills it.
+//! A line is `EVENT LABEL TOKEN NANOSECONDS`, with one clock for all processes. A worker writes
+//! `want` before an acquire, `enter` and `leave` while it holds the lock, and `lost` if the lock is
+//! lost. The test writes `kill` for a worker in its section, after it has stopped the worker and
+//! before it kills it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,8 +62,8 @@ struct Checker<'a> {
     latest: i64,
 }
 
-/// Returns an error that names the first broken promise. `counter` is the number that the workers have counted. Only
-/// the lock protects it.
+/// Returns an error that names the first broken promise. `counter` is the number that the workers
+/// have counted. Only the lock protects it.
 pub fn check(journal: &str, counter: u64, crew: &[(String, Expected)]) -> Result<Summary, String> {
     let mut checker = Checker::default();
     let mut begun = None;

@@ -33,7 +33,8 @@ use Language::*;
 /// The languages that use this library.
 pub const OURS: [Language; 5] = [C, Cpp, Go, Ruby, Rust];
 
-/// The shared library of the earlier version. Checked here, because the loader only warns if it is missing.
+/// The shared library of the earlier version. Checked here, because the loader only warns if it is
+/// missing.
 fn before() -> PathBuf {
     let path = PathBuf::from(std::env::var_os("PORTALOCK_BEFORE").expect("PORTALOCK_BEFORE"));
     assert!(path.is_file(), "{} is missing", path.display());
@@ -117,7 +118,8 @@ impl Site {
         std::fs::read_to_string(self.journal()).unwrap()
     }
 
-    /// Notes the death of a worker in its section. The worker has been stopped, and is killed afterwards.
+    /// Notes the death of a worker in its section. The worker has been stopped, and is killed
+    /// afterwards.
     pub fn note_death(&self, label: &str) {
         let mut journal = OpenOptions::new().append(true).open(self.journal()).unwrap();
         journal.write_all(worker::line("kill", label, 0).as_bytes()).unwrap();

@@ -1,13 +1,15 @@
-//! Proves that processes in C, C++, Go, Ruby and Rust, and portalocker 4.4.2, share one lock. They run against one
-//! redis-server that the test starts.
+//! Proves that processes in C, C++, Go, Ruby and Rust, and portalocker 4.4.2, share one lock. They
+//! run against one redis-server that the test starts.
 //!
-//! Each worker runs critical sections that show any overlap. It creates a folder that only one process can create,
-//! writes to a journal when it enters and leaves, and in between increments a number in a file. Two at the same time
-//! would lose an update. Its arguments are the same in every language:
+//! Each worker runs critical sections that show any overlap. It creates a folder that only one
+//! process can create, writes to a journal when it enters and leaves, and in between increments a
+//! number in a file. Two at the same time would lose an update. Its arguments are the same in every
+//! language:
 //!
 //!   URL NAME FOLDER LABEL SECTIONS INSIDE_MS PAUSE_MS
 //!
-//! A worker prints `ready`, begins when it reads a line, and exits with a status other than 0 after any fault.
+//! A worker prints `ready`, begins when it reads a line, and exits with a status other than 0 after
+//! any fault.
 //!
 //! * [`crew`]: starts the workers.
 //! * [`worker`]: the worker in Rust. The others are in worker.* and go/.
@@ -75,8 +77,9 @@ impl Crew {
     }
 }
 
-/// portalocker polls, and gets the lock only in a moment without a portalock member. The pauses of our workers leave
-/// such moments. The two portalockers contend with each other when the others have ended.
+/// portalocker polls, and gets the lock only in a moment without a portalock member. The pauses of
+/// our workers leave such moments. The two portalockers contend with each other when the others
+/// have ended.
 const OUR_TASK: Task = Task { sections: 36, inside: 2, pause: 25 };
 const THEIR_TASK: Task = Task { sections: 12, inside: 2, pause: 5 };
 
@@ -98,7 +101,8 @@ fn processes_in_all_languages_share_one_lock() {
     assert!(summary.contended * 2 > summary.sections, "too few sections with waiters: {summary:?}");
 }
 
-/// Enough workers for a line, whose rules the earlier version does not know. `docs/compatibility.md` promises this.
+/// Enough workers for a line, whose rules the earlier version does not know.
+/// `docs/compatibility.md` promises this.
 #[test]
 #[ignore = "./dev package test builds the earlier version"]
 fn two_versions_share_one_lock() {
@@ -153,8 +157,8 @@ fn a_killed_holder_in_any_language_is_replaced() {
     assert!(summary.after_deaths > 0, "no section after the last death: {summary:?}");
 }
 
-/// Kills a worker in its section. Stops it first: the journal has to note the death, and the folder has to go, before
-/// the lock can be free.
+/// Kills a worker in its section. Stops it first: the journal has to note the death, and the folder
+/// has to go, before the lock can be free.
 fn kill_inside(site: &Site, label: &str, victim: &mut Worker, dice: &mut Dice) {
     let is_inside = || check::is_inside(&site.read(), label);
     loop {

@@ -81,7 +81,8 @@ impl Book {
         (&self.journal).write_all(line.as_bytes()).unwrap();
     }
 
-    /// Increments the number in a file without a lock of its own. Two at the same time lose an update.
+    /// Increments the number in a file without a lock of its own. Two at the same time lose an
+    /// update.
     fn count(&self) {
         let mut digits = [0; 16];
         self.counter.read_exact_at(&mut digits, 0).unwrap();

@@ -193,8 +193,8 @@ impl<'a> Book<'a> {
         self.contenders.len()
     }
 
-    /// Returns an id of an acquire. Code 0 is the planned one. The others are those of heirs that have joined as newcomers, and
-    /// those that a waiter from the line has raised.
+    /// Returns an id of an acquire. Code 0 is the planned one. The others are those of heirs that
+    /// have joined as newcomers, and those that a waiter from the line has raised.
     pub fn id(&self, who: u8, code: u8) -> HolderId {
         self.ids[usize::from(who)][usize::from(code)]
     }
@@ -254,7 +254,8 @@ impl<'a> Book<'a> {
     }
 
     fn heirs_allowed(&self, contender: &Contender, who: u8) -> [bool; Heir::ALL.len()] {
-        // A hold lets a grant pass on only while it awaits its token, and no hold of the model draws one.
+        // A hold lets a grant pass on only while it awaits its token, and no hold of the model
+        // draws one.
         let keeps_grant = contender.phase() == Phase::Held && self.case.guard(who).is_some();
         Heir::ALL.map(|heir| {
             heir.number <= self.case.plan(who).heirs

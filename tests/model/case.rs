@@ -103,9 +103,9 @@ pub struct Case {
 
 impl Case {
     /// Creates a case. There is one string for each member, and one letter for each of its rounds:
-    /// `W` for a writer, `R` for a reader, `S` for a scout. Ids rise by round, and within a round by member. Every
-    /// member may start at any moment. So each order of joining is explored. With `WWR` the reader
-    /// has the highest id, and joins at any time.
+    /// `W` for a writer, `R` for a reader, `S` for a scout. Ids rise by round, and within a round
+    /// by member. Every member may start at any moment. So each order of joining is explored. With
+    /// `WWR` the reader has the highest id, and joins at any time.
     pub fn new(members: &[&str]) -> Self {
         let rounds = members.iter().map(|m| m.len()).max().unwrap_or(0);
         let mut plans: Vec<Plan> = Vec::new();
@@ -217,14 +217,15 @@ impl Case {
         self.guards.get(usize::from(self.plan(who).member)).copied()
     }
 
-    /// Lets each acquire have so many heirs, and puts those with any on a shared connection. The ids of heirs are above those of
-    /// all acquires. Call this after [`ids`](Self::ids).
+    /// Lets each acquire have so many heirs, and puts those with any on a shared connection. The
+    /// ids of heirs are above those of all acquires. Call this after [`ids`](Self::ids).
     pub fn heirs(mut self, heirs: &[u8]) -> Self {
         assert_eq!(heirs.len(), self.plans.len());
         for (plan, heirs) in self.plans.iter_mut().zip(heirs) {
             assert!(*heirs <= MAX_HEIRS);
             plan.heirs = *heirs;
-            // A waiter from the line may raise the time in its id to that of another id. The random part keeps the two apart.
+            // A waiter from the line may raise the time in its id to that of another id. The random
+            // part keeps the two apart.
             plan.id.0 |= u128::from(plan.member) << 32;
         }
         self.named(&format!("heirs {heirs:?}"))
@@ -235,7 +236,8 @@ impl Case {
         Self { heir_gap: 1 << 61, ..self.named("early heirs") }
     }
 
-    /// Returns the id with which a request would join by itself. `heir` counts from 1, and 0 is the acquire itself.
+    /// Returns the id with which a request would join by itself. `heir` counts from 1, and 0 is the
+    /// acquire itself.
     pub fn id_of_heir(&self, who: u8, heir: u8) -> HolderId {
         HolderId(self.plan(who).id.0 + u128::from(heir) * self.heir_gap)
     }

@@ -6,13 +6,15 @@ use crate::explore::{Bounds, explore, explore_within};
 use crate::steps::Property;
 use portalock::protocol::Mode;
 
-/// Returns the limit of a case in an ordinary test run. It leaves out most states of the largest cases.
+/// Returns the limit of a case in an ordinary test run. It leaves out most states of the largest
+/// cases.
 pub fn most() -> Bounds {
     Bounds { width: share_of(12_000) as usize, ..Bounds::NONE }
 }
 
-/// Explores the case. It must have no fault, and at least `states` states. With readers there are fewer states, because
-/// readers exchange few messages. With `PORTALOCK_SOAK` the search has no limit. `./dev soak` sets it.
+/// Explores the case. It must have no fault, and at least `states` states. With readers there are
+/// fewer states, because readers exchange few messages. With `PORTALOCK_SOAK` the search has no
+/// limit. `./dev soak` sets it.
 pub fn holds(case: Case, states: usize) {
     let has_readers = case.plans.iter().any(|plan| plan.wants == Mode::Shared);
     let states = if has_readers { states / 1_000 } else { states };
@@ -49,8 +51,8 @@ fn two_members_are_safe_and_served_in_two_rounds() {
     }
 }
 
-/// Like Redis, the node runs a pipeline in one step here, which divides the states by four. `./dev soak`
-/// does the same with each command as its own step.
+/// Like Redis, the node runs a pipeline in one step here, which divides the states by four.
+/// `./dev soak` does the same with each command as its own step.
 #[test]
 fn two_members_are_safe_and_served_in_three_rounds() {
     for members in [["WWW", "WWW"], ["WRW", "RWR"]] {
@@ -66,8 +68,8 @@ fn a_round_may_join_while_the_one_before_it_leaves() {
     holds(Case::new(&["WW", "W"]).overlap().reversed().timeouts(1).premature(1), 300_000);
 }
 
-/// Here the node runs each command of a pipeline as its own step. `./dev soak` does the same with the
-/// other mixes.
+/// Here the node runs each command of a pipeline as its own step. `./dev soak` does the same with
+/// the other mixes.
 #[test]
 fn three_members_survive_a_crash_and_a_timeout() {
     holds(Case::new(&["W", "R", "R"]).crashes(1).premature(1), 1_500_000);
@@ -115,7 +117,8 @@ fn pattern_subscribers_do_not_block_the_lock() {
 }
 
 /// If the node refuses exact counts, a waiter cannot tell a pattern subscriber from a silent
-/// member. So it goes on waiting. This is safe. `docs/internals/safety.md` lists it as a known limitation.
+/// member. So it goes on waiting. This is safe. `docs/internals/safety.md` lists it as a known
+/// limitation.
 #[test]
 fn a_pattern_subscriber_is_safe_without_exact_counts() {
     let case = || Case::new(&["W", "W", "W"]).refuses_exact();
@@ -288,7 +291,8 @@ fn replies_and_calls_may_pass_each_other() {
     holds(Case::new(&["W", "W", "W"]).on_channel(1).two_streams().one_pipeline(), 20_000);
 }
 
-/// A waiter may learn at any moment that its ticket is of another counter, also while a call is on its way to it.
+/// A waiter may learn at any moment that its ticket is of another counter, also while a call is on
+/// its way to it.
 #[test]
 fn waiters_with_tickets_of_another_counter_are_safe_and_served() {
     let case = || Case::new(&["W", "W", "W"]).on_channel(0).one_pipeline();

@@ -13,7 +13,8 @@ use crate::world::{Set, World, just};
 pub struct Entries {
     pub reservations: Set,
     pub periods: Set,
-    /// Only for checks: the holds with a reservation whose program may be at work. That outlasts a connection and a deadline.
+    /// Only for checks: the holds with a reservation whose program may be at work. That outlasts a
+    /// connection and a deadline.
     pub at_work: Set,
 }
 

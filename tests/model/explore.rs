@@ -16,8 +16,8 @@ use crate::world::World;
 pub struct Bounds {
     pub states: usize,
     pub time: Duration,
-    /// The most states that the search goes on from at each depth. It leaves out some of the others. So it still
-    /// reaches the end of each acquire.
+    /// The most states that the search goes on from at each depth. It leaves out some of the
+    /// others. So it still reaches the end of each acquire.
     pub width: usize,
 }
 
@@ -278,8 +278,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Chooses about one in so many states. States with close numbers are alike, so it does not take them at equal
-/// distances.
+/// Chooses about one in so many states. States with close numbers are alike, so it does not take
+/// them at equal distances.
 fn is_chosen(number: u32, one_in: usize) -> bool {
     let mixed = u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
     mixed.is_multiple_of(one_in as u64)

@@ -9,7 +9,8 @@ use crate::foreign::Version::{V41, V44};
 
 const MODES: [Mode; 2] = [Mode::Exclusive, Mode::Shared];
 
-/// Explores a part of a case that has up to 120 million states. `./dev soak` explores more of it, up to its limits.
+/// Explores a part of a case that has up to 120 million states. `./dev soak` explores more of it,
+/// up to its limits.
 fn has_no_fault_in_part(case: Case) {
     // These cases are a thousand steps deep.
     let outcome = explore_within(&case, Bounds { width: most().width / 4, ..most() });

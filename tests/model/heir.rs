@@ -1,11 +1,14 @@
 //! A waiter on a shared connection gives up, and the next request takes over its contender.
 //!
-//! The heir goes on under the number of the same acquire. If it has to join as a newcomer, that acquire gets another id. So each
-//! ping, pong and `left` event says which id its sender had (see `Book::id`).
+//! The heir goes on under the number of the same acquire. If it has to join as a newcomer, that
+//! acquire gets another id. So each ping, pong and `left` event says which id its sender had (see
+//! `Book::id`).
 //!
-//! An heir has the guard of its member, because either all locks of a shared connection have reservations or none has.
+//! An heir has the guard of its member, because either all locks of a shared connection have
+//! reservations or none has.
 //!
-//! The model has no fencing tokens. So a grant passes on only in cases without holds, and there at any time before the release.
+//! The model has no fencing tokens. So a grant passes on only in cases without holds, and there at
+//! any time before the release.
 
 use portalock::protocol::{Arrived, Time};
 
@@ -26,7 +29,8 @@ pub struct Heir {
 impl Heir {
     pub const ALL: [Self; MAX_HEIRS as usize] = [Self { number: 1 }, Self { number: 2 }];
 
-    /// The hash of a contender leaves out when earlier requests came, so those times must not matter. Zero is after none of them.
+    /// The hash of a contender leaves out when earlier requests came, so those times must not
+    /// matter. Zero is after none of them.
     pub const ARRIVED: Arrived = Arrived { at: Time::ZERO, round_trip: Time::ZERO };
 
     /// Returns its index in [`ALL`](Self::ALL).
@@ -51,7 +55,8 @@ impl Rules<'_> {
         let acquire = world.at_mut(who);
         acquire.heirs = heir.number;
         acquire.is_late = false;
-        // The answer to a claim goes to the request that has sent it. That to a key check goes to the heir.
+        // The answer to a claim goes to the request that has sent it. That to a key check goes to
+        // the heir.
         acquire.commands.each_mut(|command| command.stale |= command.kind == Kind::Claim);
         acquire.inbox.retain(|message| message.kind != Kind::Claimed);
         acquire.replies.retain(|message| message.kind != Kind::Claimed);

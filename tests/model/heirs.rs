@@ -7,7 +7,8 @@ use crate::case::Guard::*;
 use crate::cases::holds;
 use crate::foreign::Version::V44;
 
-/// A member without heirs has a connection of its own, unless the case says otherwise. So an heir must not pass it.
+/// A member without heirs has a connection of its own, unless the case says otherwise. So an heir
+/// must not pass it.
 #[test]
 fn heirs_are_safe_and_served() {
     for members in [["W", "W"], ["W", "R"], ["R", "W"], ["R", "R"]] {

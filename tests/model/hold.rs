@@ -1,4 +1,5 @@
-//! The [`HoldMachine`] beside a contender. It gets its inputs in the order in which the session gives them.
+//! The [`HoldMachine`] beside a contender. It gets its inputs in the order in which the session
+//! gives them.
 
 use std::time::Duration;
 

@@ -1,11 +1,13 @@
 //! An exhaustive explorer of the lock protocol. It runs the [`portalock::protocol::Contender`] of
-//! the library, and its [`portalock::protocol::Hold`], against a model of one Redis node, and tries every order of events.
+//! the library, and its [`portalock::protocol::Hold`], against a model of one Redis node, and tries
+//! every order of events.
 //!
 //! * [`case`]: the cases to explore: members, rounds, ids, the number of failures, and how the node
 //!   behaves.
 //! * [`message`]: the messages. A ping number becomes "latest" or "stale".
 //! * [`book`]: all contenders so far. Each one runs each input once.
-//! * [`hold`], [`entries`]: the hold beside a contender, and its reservation and period on the node.
+//! * [`hold`], [`entries`]: the hold beside a contender, and its reservation and period on the
+//!   node.
 //! * [`heir`]: a request that takes over the contender of one that gives up.
 //! * [`world`]: one state of the whole model, and its form as bytes.
 //! * [`node`]: what each command does on the server.

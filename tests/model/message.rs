@@ -12,8 +12,8 @@ use crate::world::Set;
 /// First the commands of a contender, then its deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Subscribes to the lock channel, the events channel and the first response channel. If `n` is 1,
-    /// also to the seats.
+    /// Subscribes to the lock channel, the events channel and the first response channel. If `n` is
+    /// 1, also to the seats.
     Subscribe,
     /// The `NUMSUB` at the end of the join pipeline.
     CountJoin,
@@ -58,8 +58,9 @@ pub enum Kind {
     TakeSeat,
     /// Unsubscribes from the seats. `n` is as for the line.
     DropSeat,
-    /// Calls the first waiter if fewer than `n` seats are taken, or several waiters if `stale` is set.
-    /// If the lowest ticket is `m`, those below `t` are left out. `who` is 1 for `Cause::GaveUp`.
+    /// Calls the first waiter if fewer than `n` seats are taken, or several waiters if `stale` is
+    /// set. If the lowest ticket is `m`, those below `t` are left out. `who` is 1 for
+    /// `Cause::GaveUp`.
     Call,
     /// Asks the members on the lock channel for a sign of life.
     AskAlive,
@@ -104,7 +105,8 @@ pub enum Kind {
     /// Another counter stands at the first ticket. If `n` is 1, it stands far above all tickets.
     Counter,
 
-    /// The commands of a hold, and their replies. `n` is the code of a claim, of a verdict, or of what a look has found.
+    /// The commands of a hold, and their replies. `n` is the code of a claim, of a verdict, or of
+    /// what a look has found.
     Look,
     Claim,
     Unreserve,
@@ -223,7 +225,8 @@ pub struct Message {
     pub n: u8,
     /// A second count.
     pub m: u8,
-    /// A third count. In a ping, a pong, a `left` event and their commands, it says which id the sender had (see `Book::id`).
+    /// A third count. In a ping, a pong, a `left` event and their commands, it says which id the
+    /// sender had (see `Book::id`).
     pub t: u8,
 }
 

@@ -181,7 +181,8 @@ fn heir_changes_id_is_found() {
     breaks_reduced(Property::Progress, Mutant::HeirChangesId, case);
 }
 
-/// The key check of the join finds nothing. The other member then begins its period, and leaves before the heir's ping.
+/// The key check of the join finds nothing. The other member then begins its period, and leaves
+/// before the heir's ping.
 #[test]
 fn heir_forgets_key_checks_is_found() {
     use crate::case::Guard::Period;

@@ -8,9 +8,9 @@ use std::hint::black_box;
 
 use crate::fingerprint::Fingerprint;
 
-/// An open hash table. An entry has the upper 96 bits of a fingerprint, and below them the number of
-/// the state plus 1. An empty one is 0. At 10^8 states the probability that any two have the same 96
-/// bits is about 1 in 10^13.
+/// An open hash table. An entry has the upper 96 bits of a fingerprint, and below them the number
+/// of the state plus 1. An empty one is 0. At 10^8 states the probability that any two have the
+/// same 96 bits is about 1 in 10^13.
 pub struct Seen {
     entries: Vec<u128>,
     len: usize,

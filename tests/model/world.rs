@@ -21,8 +21,8 @@ pub fn just(who: u8) -> Set {
 #[derive(Clone, Copy, Default)]
 pub struct Acquire {
     pub actor: Actor,
-    /// Whether the node has a subscription of this acquire to the lock channel. A scout has only its
-    /// response channels.
+    /// Whether the node has a subscription of this acquire to the lock channel. A scout has only
+    /// its response channels.
     pub subscribed: bool,
     /// Whether the subscribed response channel belongs to an older ping than the latest one.
     pub reply_stale: bool,

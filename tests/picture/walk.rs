@@ -161,8 +161,8 @@ pub struct Walked {
     pub answers: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// All changes of state that many random walks find. Impossible replies of the server are left out: they end the
-/// connection from any state.
+/// All changes of state that many random walks find. Impossible replies of the server are left out:
+/// they end the connection from any state.
 pub fn walked() -> Walked {
     let mut walked = Walked::default();
     for seed in 0..WALKS {

@@ -1,8 +1,10 @@
-//! Proves that the C interface does what its header says. The C programs of tests/c and examples/c are compiled with
-//! the system's compiler, linked with the shared library, and run against a redis-server that each test starts.
+//! Proves that the C interface does what its header says. The C programs of tests/c and examples/c
+//! are compiled with the system's compiler, linked with the shared library, and run against a
+//! redis-server that each test starts.
 //!
 //! * `PORTALOCK_SERVER`: another server program.
-//! * `PORTALOCK_CC`, `PORTALOCK_CXX`, `PORTALOCK_CFLAGS`, `PORTALOCK_LDFLAGS`: other compilers and further flags.
+//! * `PORTALOCK_CC`, `PORTALOCK_CXX`, `PORTALOCK_CFLAGS`, `PORTALOCK_LDFLAGS`: other compilers and
+//!   further flags.
 //! * `PORTALOCK_VALGRIND`: runs the programs with valgrind.
 //! * `PORTALOCK_SCHEDULES_SECONDS`, `PORTALOCK_SCHEDULES_SEED`: see tests/c/schedules.c.
 
@@ -94,7 +96,8 @@ fn the_library_can_be_loaded_and_unloaded() {
     program.run(&server, &[&server.url(), library().to_str().unwrap()]);
 }
 
-/// Runs a copy of the smallest example with this port. At the example's own port a server of the user may run.
+/// Runs a copy of the smallest example with this port. At the example's own port a server of the
+/// user may run.
 fn run_smallest_example(port: u16) -> Output {
     let source = include_str!("../../examples/c/hello.c");
     let (before, after) = source.split_once("127.0.0.1:6379").unwrap();
@@ -183,7 +186,8 @@ fn a_poll_loop_takes_over_a_hundred_locks() {
     first.kill().unwrap();
     first.wait().unwrap();
     await_line(&mut second_said, "owns 100 of 100 shards");
-    // Two threads: the program's own, and the keep-alive thread for all locks. The thread sanitizer has one more.
+    // Two threads: the program's own, and the keep-alive thread for all locks. The thread sanitizer
+    // has one more.
     let threads = std::fs::read_dir(format!("/proc/{}/task", second.id())).unwrap().count();
     let flags = std::env::var("PORTALOCK_CFLAGS").unwrap_or_default();
     assert_eq!(threads, 2 + usize::from(flags.contains("-fsanitize=thread")));

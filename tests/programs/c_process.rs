@@ -1,7 +1,8 @@
-//! Proves that locks survive and end correctly when processes fork or end in any way. The C programs of tests/c run
-//! against a redis-server that each test starts.
+//! Proves that locks survive and end correctly when processes fork or end in any way. The C
+//! programs of tests/c run against a redis-server that each test starts.
 //!
-//! `PORTALOCK_SERVER` names another server program. tests/programs/c_api.rs lists the variables for compiling.
+//! `PORTALOCK_SERVER` names another server program. tests/programs/c_api.rs lists the variables for
+//! compiling.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -34,8 +35,8 @@ impl Orphan {
         is_alive(self.0)
     }
 
-    /// Waits until a child of `tests/c/forks.c` has used the handles that it has inherited, or has started another program.
-    /// Only then does it sleep.
+    /// Waits until a child of `tests/c/forks.c` has used the handles that it has inherited, or has
+    /// started another program. Only then does it sleep.
     fn await_sleep(&self) {
         assert!(
             wait_until(LONG, || process_state(self.0) == Some('S')),
@@ -282,7 +283,8 @@ fn the_lock_is_free_however_its_process_ends() {
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut said).unwrap();
         assert_eq!((said.trim(), server.members("leaving")), ("held", 1), "{way}");
         writeln!(child.stdin.take().unwrap(), "go").unwrap();
-        // pthread_exit ends only the main thread. The keep-alive thread keeps the process and the lock alive.
+        // pthread_exit ends only the main thread. The keep-alive thread keeps the process and the
+        // lock alive.
         if way == "pthread_exit" {
             let is_zombie = || process_state(child.id() as i32) == Some('Z');
             assert!(wait_until(LONG, is_zombie), "the main thread does not end");

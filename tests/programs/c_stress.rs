@@ -1,5 +1,5 @@
-//! Proves that locks are kept and losses are told in a process under stress: with a slow resolver, at a limit of threads, and
-//! with signals. The C programs describe their cases.
+//! Proves that locks are kept and losses are told in a process under stress: with a slow resolver,
+//! at a limit of threads, and with signals. The C programs describe their cases.
 
 use crate::support::Server;
 use crate::support::program::Program;

@@ -1,7 +1,8 @@
-//! Proves that the C++ header works with gcc and clang, as C++17 and C++20, with and without exceptions. The programs
-//! of tests/cpp run against a redis-server that each test starts.
+//! Proves that the C++ header works with gcc and clang, as C++17 and C++20, with and without
+//! exceptions. The programs of tests/cpp run against a redis-server that each test starts.
 //!
-//! `PORTALOCK_SERVER` names another server program. tests/programs/c_api.rs lists the variables for compiling.
+//! `PORTALOCK_SERVER` names another server program. tests/programs/c_api.rs lists the variables for
+//! compiling.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Output, Stdio};
@@ -154,7 +155,8 @@ fn a_callback_that_throws_ends_the_program() {
     for what in ["callback", "acquired", "log"] {
         let outcome = end_of(&program, what);
         assert_eq!(outcome.status.signal(), Some(libc::SIGABRT), "{what}: {outcome:?}");
-        // The C++ runtime ends the program at the throw. The exception does not pass through C code.
+        // The C++ runtime ends the program at the throw. The exception does not pass through C
+        // code.
         let said = String::from_utf8_lossy(&outcome.stderr);
         assert!(said.contains("terminate called after throwing"), "{what}: {said}");
     }

@@ -1,4 +1,5 @@
-//! What daemons in C and C++ need: a release for event loops, examples that can be copied, hidden symbols, and sanitizers.
+//! What daemons in C and C++ need: a release for event loops, examples that can be copied, hidden
+//! symbols, and sanitizers.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Proves that the examples in C, C++ and Rust work, and work together. They run against a redis-server that each test
-//! starts.
+//! Proves that the examples in C, C++ and Rust work, and work together. They run against a
+//! redis-server that each test starts.
 //!
-//! `PORTALOCK_SERVER` names another server program. tests/programs/c_api.rs lists the variables for compiling.
+//! `PORTALOCK_SERVER` names another server program. tests/programs/c_api.rs lists the variables for
+//! compiling.
 
 use std::io::BufReader;
 use std::path::PathBuf;
@@ -28,7 +29,8 @@ impl Example {
         Self::Compiled(Program::compile(source, &["-lportalock"]))
     }
 
-    /// An example in Rust, from the folder of this test program. Cargo builds examples only on request.
+    /// An example in Rust, from the folder of this test program. Cargo builds examples only on
+    /// request.
     fn rust(name: &str) -> Self {
         static BUILT: Once = Once::new();
         let test = std::env::current_exe().unwrap();
@@ -141,7 +143,8 @@ fn leaders_in_all_languages_report_a_loss_and_lead_again() {
     }
 }
 
-/// Starts a leader with these arguments, and silences its network. It has to stop before a waiter gets the lock.
+/// Starts a leader with these arguments, and silences its network. It has to stop before a waiter
+/// gets the lock.
 pub fn assert_a_cut_off_leader_stops_first(start: impl FnOnce(&[&str]) -> Child) {
     let server = Server::start();
     let network = Network::to(&format!("redis://127.0.0.1:{}", server.port()), &[server.port()]);

@@ -1,5 +1,5 @@
-//! Proves that the Go module and the Go examples work. The `go` command builds and tests them with this library, against
-//! redis-servers that the tests start.
+//! Proves that the Go module and the Go examples work. The `go` command builds and tests them with
+//! this library, against redis-servers that the tests start.
 //!
 //! `PORTALOCK_SERVER` names another server program.
 
@@ -15,7 +15,8 @@ use crate::support::program::{await_line, root};
 use crate::support::timing::at_most;
 use crate::support::{Server, die_with_parent, effort, signal, skip, wait_until};
 
-/// Runs Go tests. Panics if fewer than `at_least` of them passed, because the filter may match nothing.
+/// Runs Go tests. Panics if fewer than `at_least` of them passed, because the filter may match
+/// nothing.
 fn run_tests(command: &mut Command, at_least: usize) {
     // tests/repository runs vet.
     let said = output(command.args(["-count=1", "-timeout=480s", "-vet=off", "-v", "."]));
@@ -26,7 +27,8 @@ fn run_tests(command: &mut Command, at_least: usize) {
     }
 }
 
-/// No module can be downloaded here. So this uses the sources that Debian installs, without modules.
+/// No module can be downloaded here. So this uses the sources that Debian installs, without
+/// modules.
 #[test]
 fn the_collector_works_with_the_client_of_prometheus() {
     // Go's cache knows a package by its path, so that stays the same.
@@ -50,7 +52,8 @@ fn the_collector_works_with_the_client_of_prometheus() {
     );
 }
 
-/// The pointers that C gets are checked strictly. A full run also has the race detector, and constant garbage collection.
+/// The pointers that C gets are checked strictly. A full run also has the race detector, and
+/// constant garbage collection.
 #[test]
 fn the_tests_pass_with_all_checks() {
     let mut command = go("bindings/go");
@@ -200,7 +203,8 @@ fn an_event_loop_takes_over_a_hundred_locks() {
     first.kill().unwrap();
     first.wait().unwrap();
     await_line(&mut second_said, "owns 100 of 100 shards");
-    // A waiting goroutine uses no thread. The library has one, and the Go runtime a few, on a busy machine some more.
+    // A waiting goroutine uses no thread. The library has one, and the Go runtime a few, on a busy
+    // machine some more.
     let threads = std::fs::read_dir(format!("/proc/{}/task", second.id())).unwrap().count();
     assert!(threads < 50, "{threads}");
     server.restart();
@@ -216,8 +220,8 @@ fn an_event_loop_takes_over_a_hundred_locks() {
 /// The values of the text exposition format. The key is the name with its labels.
 type Metrics = std::collections::BTreeMap<String, f64>;
 
-/// Reads a page, and checks the strict rules of the format: each metric is described before its first value, all its
-/// values are together, and none occurs twice.
+/// Reads a page, and checks the strict rules of the format: each metric is described before its
+/// first value, all its values are together, and none occurs twice.
 fn metrics(page: &str) -> Metrics {
     let (mut found, mut seen) = (Metrics::new(), Vec::new());
     let mut lines = page.lines().peekable();

@@ -1,5 +1,5 @@
-//! Proves that the Ruby gem works. Each test runs one file of bindings/ruby/test with this library. The files start
-//! redis-servers of their own.
+//! Proves that the Ruby gem works. Each test runs one file of bindings/ruby/test with this library.
+//! The files start redis-servers of their own.
 
 use std::process::Stdio;
 use std::time::Duration;

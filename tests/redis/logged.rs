@@ -1,4 +1,5 @@
-//! Records the library's log. A process has only one logger, and plain cargo runs all tests in one process.
+//! Records the library's log. A process has only one logger, and plain cargo runs all tests in one
+//! process.
 
 use std::cell::RefCell;
 use std::sync::{Mutex, Once};

@@ -103,7 +103,8 @@ fn seldom_checked_lock(client: &portalock::Client, name: &str) -> portalock::Loc
     client.lock(name, options).unwrap()
 }
 
-/// A lock with its own client, this health check interval in milliseconds, and a session timeout that outlasts a busy machine.
+/// A lock with its own client, this health check interval in milliseconds, and a session timeout
+/// that outlasts a busy machine.
 fn patient_checked_lock(url: &str, name: &str, interval: u64) -> Lock {
     let mut options = LockOptions::new();
     options.health_check_interval(ms(interval)).unwrap().session_timeout(LONG).unwrap();

@@ -1,9 +1,9 @@
-//! Proves that the binary interface has not changed: names, parameters, layouts of structures and values of constants
-//! are those of include/portalock.abi.
+//! Proves that the binary interface has not changed: names, parameters, layouts of structures and
+//! values of constants are those of include/portalock.abi.
 //!
-//! The debug information of Rust differs between compilers. So a C compiler makes a library from the header, and
-//! abidiff compares that. header.rs proves that the header belongs to the sources, and c_api.rs that the library exports
-//! these functions.
+//! The debug information of Rust differs between compilers. So a C compiler makes a library from
+//! the header, and abidiff compares that. header.rs proves that the header belongs to the sources,
+//! and c_api.rs that the library exports these functions.
 //!
 //! `PORTALOCK_UPDATE_HEADER` writes include/portalock.abi anew (`./dev headers` sets it).
 
@@ -51,8 +51,8 @@ fn constants(header: &str) -> Vec<&str> {
     pairs.filter(|(name, _)| name.starts_with("PL_")).map(|(name, _)| name).collect()
 }
 
-/// A C library with every function of the header. Its constants are in an enum, because debug information keeps only
-/// those.
+/// A C library with every function of the header. Its constants are in an enum, because debug
+/// information keeps only those.
 fn library_source(header: &str) -> String {
     let bodies =
         functions(header).into_iter().map(|one| format!("{one} {{ __builtin_trap(); }}\n"));

@@ -5,7 +5,8 @@ use std::process::Command;
 
 use crate::support::program::{remove_test_variables, root};
 
-/// Runs a script in such a copy, with the functions of `./dev`. Returns whether it has succeeded, and all its output.
+/// Runs a script in such a copy, with the functions of `./dev`. Returns whether it has succeeded,
+/// and all its output.
 pub fn run(script: &str) -> (bool, String) {
     let dir = tempfile::tempdir().unwrap();
     let start = r#"exec 2>&1; cp -r "$ROOT"/{dev,dev.d,.config} .; . ./dev help >/dev/null"#;

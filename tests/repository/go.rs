@@ -40,7 +40,8 @@ fn a_build_without_cgo_names_the_cause() {
     assert!(said.contains("needs cgo: set CGO_ENABLED=1") && !said.contains("undefined"), "{said}");
 }
 
-/// Runs the page's commands in a new module. An empty package stands in for Prometheus, so nothing is downloaded.
+/// Runs the page's commands in a new module. An empty package stands in for Prometheus, so nothing
+/// is downloaded.
 #[test]
 fn the_install_commands_of_the_page_work() {
     const NEW_MODULE: &str = "go mod init consumer

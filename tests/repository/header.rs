@@ -1,5 +1,6 @@
-//! Proves that include/portalock.h is generated from the sources, and compiles with every standard of C and C++ that
-//! it supports, and that include/portalock.hpp is joined from its parts. Needs no server.
+//! Proves that include/portalock.h is generated from the sources, and compiles with every standard
+//! of C and C++ that it supports, and that include/portalock.hpp is joined from its parts. Needs no
+//! server.
 //!
 //! `PORTALOCK_UPDATE_HEADER` writes the headers anew (`./dev headers` sets it).
 

@@ -1,6 +1,7 @@
-//! Proves that `cmake --install` installs everything that users need. Programs find the library through CMake and
-//! pkg-config, also after the folder was moved to a path with spaces. Other projects can include the sources.
-//! The built programs run against a redis-server that each test starts.
+//! Proves that `cmake --install` installs everything that users need. Programs find the library
+//! through CMake and pkg-config, also after the folder was moved to a path with spaces. Other
+//! projects can include the sources. The built programs run against a redis-server that each test
+//! starts.
 //!
 //! `PORTALOCK_SERVER` names another server program.
 
@@ -21,9 +22,9 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// A project that was written for an earlier minor version.
 const EARLIER: &str = "-DWANTED=0.1";
 const LANGUAGES: [&str; 2] = ["c", "cpp"];
-/// With these settings, cargo finds the library compiled by `./dev test`, or compiles it once for all tests of this file.
-/// They are about the installation, and `./dev package test` is about optimised builds. An example needs the same
-/// features of dependencies as the tests.
+/// With these settings, cargo finds the library compiled by `./dev test`, or compiles it once for
+/// all tests of this file. They are about the installation, and `./dev package test` is about
+/// optimised builds. An example needs the same features of dependencies as the tests.
 const ONE_BUILD: [&str; 2] = [
     "-DCMAKE_BUILD_TYPE=Debug",
     "-DPORTALOCK_CARGO_ARGS=--features=command,simulation;--example=leader",
@@ -36,8 +37,8 @@ fn work() -> PathBuf {
     path
 }
 
-/// Returns the argument with which a C compiler uses Rust's linker. That one links a static library in a fifth of the
-/// time. Some programs are still built with the linker of the system.
+/// Returns the argument with which a C compiler uses Rust's linker. That one links a static library
+/// in a fifth of the time. Some programs are still built with the linker of the system.
 fn linker() -> String {
     let rustc = Command::new("rustc").args(["--print", "target-libdir"]).output().unwrap();
     let libraries = PathBuf::from(String::from_utf8(rustc.stdout).unwrap().trim());
@@ -78,8 +79,8 @@ fn setting(name: &str, value: &Path) -> String {
     format!("-D{name}={}", value.display())
 }
 
-/// Only one process at a time may configure, build and install in the shared folders. The first one brings there what
-/// cargo has compiled for this test.
+/// Only one process at a time may configure, build and install in the shared folders. The first one
+/// brings there what cargo has compiled for this test.
 fn lock_folders() -> File {
     let file = File::create(work().join("taken")).unwrap();
     // SAFETY: a plain system call on a descriptor that is open.
@@ -339,7 +340,8 @@ fn find_package_finds_what_cargo_c_installs() {
     consume("cargo-c", &["-DHOW=find_package".into(), EARLIER.into(), from], true);
 }
 
-/// cargo-c reads these settings. They must name existing files, and give them the same names as CMake.
+/// cargo-c reads these settings. They must name existing files, and give them the same names as
+/// CMake.
 #[test]
 fn the_cargo_c_settings_agree_with_cmake() {
     let mut cargo = Command::new(env!("CARGO"));
@@ -491,8 +493,8 @@ fn pkg_config_names_the_static_libgcc_only_for_a_compiler_that_takes_it() {
 /// Builds the Go program with this installation.
 fn build_in_go(prefix: &Path, how: &str) -> PathBuf {
     let _guard = lock_folders();
-    // Go does not accept a path with spaces from pkg-config. It also misses changes in the output of pkg-config, unless
-    // a variable changes, too.
+    // Go does not accept a path with spaces from pkg-config. It also misses changes in the output
+    // of pkg-config, unless a variable changes, too.
     let name = prefix.file_name().and_then(OsStr::to_str).unwrap().rsplit(' ').next().unwrap();
     let plain = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("go-{name}"));
     let _ = std::fs::remove_file(&plain);

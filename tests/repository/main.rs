@@ -1,5 +1,5 @@
-//! Tests that judge the repository, and not the behaviour of a lock: the pages, the header and the ABI, the installation, and
-//! `./dev`. `./dev check` runs them.
+//! Tests that judge the repository, and not the behaviour of a lock: the pages, the header and the
+//! ABI, the installation, and `./dev`. `./dev check` runs them.
 
 #[path = "../support/mod.rs"]
 #[macro_use]

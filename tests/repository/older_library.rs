@@ -1,5 +1,5 @@
-//! A binding beside a shared library that is older than itself. It works if the library has what it needs. Otherwise it
-//! says so before the first lock.
+//! A binding beside a shared library that is older than itself. It works if the library has what it
+//! needs. Otherwise it says so before the first lock.
 
 use std::process::Command;
 
@@ -24,8 +24,8 @@ fn needed_by(text: &str) -> u32 {
     used.map(|(_, minor)| minor).max().unwrap()
 }
 
-/// Makes a copy of the library that has only the functions of the release 0.`minor`.0, and reports that version. A build
-/// of that release would take minutes.
+/// Makes a copy of the library that has only the functions of the release 0.`minor`.0, and reports
+/// that version. A build of that release would take minutes.
 fn older(minor: u32) -> TempDir {
     let today = env!("CARGO_PKG_VERSION");
     let version = format!("0.{minor}.0");

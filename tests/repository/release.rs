@@ -1,7 +1,8 @@
-//! Tests `./dev release` with a small repository and a bare remote. The libraries in its packages are text files.
-//! `packaging/test/release` builds programs from a real release.
+//! Tests `./dev release` with a small repository and a bare remote. The libraries in its packages
+//! are text files. `packaging/test/release` builds programs from a real release.
 
-/// Makes the repository `work` with its packages, and `remote`. Git has no identity and none of the user's settings.
+/// Makes the repository `work` with its packages, and `remote`. Git has no identity and none of the
+/// user's settings.
 const START: &str = r###"
     unset "${!GIT_@}" EMAIL
     export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 GIT_ALLOW_PROTOCOL=file SOURCE_DATE_EPOCH=1700000000
@@ -213,7 +214,8 @@ fn a_failed_push_sets_no_tag_and_can_be_repeated() {
     );
 }
 
-/// The step for Go records the origin of all packages, so a release would refuse one that is made later.
+/// The step for Go records the origin of all packages, so a release would refuse one that is made
+/// later.
 #[test]
 fn the_go_modules_are_made_last() {
     assert_eq!(crate::dev::run("echo ${PARTS[-1]}").1, "go\n");

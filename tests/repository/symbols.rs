@@ -18,7 +18,8 @@ fn tool_on(file: &Path, program: &str, args: &[&str]) -> String {
     String::from_utf8(outcome.stdout).unwrap()
 }
 
-/// The checked-in list is the ABI. Programs break if a symbol disappears, and a new symbol has to stay for ever.
+/// The checked-in list is the ABI. Programs break if a symbol disappears, and a new symbol has to
+/// stay for ever.
 #[test]
 fn the_shared_library_exports_the_listed_symbols() {
     let table = tool("nm", &["-D", "--defined-only"]);

@@ -1,5 +1,6 @@
-//! Follows the doctor's findings and the errors literally, with the settings of common charts, and checks what they promise.
-//! `tests/command/advice.rs` does the same for the advice that concerns `portalock run`.
+//! Follows the doctor's findings and the errors literally, with the settings of common charts, and
+//! checks what they promise. `tests/command/advice.rs` does the same for the advice that concerns
+//! `portalock run`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -37,7 +38,8 @@ fn problem(url: &str, name: Option<&str>, subject: &str) -> Option<Finding> {
     problems(url, name).into_iter().find(|finding| finding.subject == subject)
 }
 
-/// For how long a reservation lives, which is also the pause that its holder needs and that its client keeps.
+/// For how long a reservation lives, which is also the pause that its holder needs and that its
+/// client keeps.
 fn life(estate: &Estate, name: &str) -> u64 {
     estate.servers[0].run(&["PTTL", &format!("{name}-lock-hold")])
 }

@@ -12,8 +12,9 @@ use crate::support::wait_until;
 use crate::support::worker::Worker;
 use crate::{LONG, client, lock, lone_lock, wait, watch};
 
-/// How long a lock at the old master may outlive the failover while the sentinels answer. The client asks every second,
-/// and waits half a second for the answer. The sum is doubled for a slow machine.
+/// How long a lock at the old master may outlive the failover while the sentinels answer. The
+/// client asks every second, and waits half a second for the answer. The sum is doubled for a slow
+/// machine.
 pub const OVERLAP: Duration = Duration::from_secs(3);
 
 #[test]
@@ -144,8 +145,8 @@ fn without_a_majority_of_sentinels_locks_are_lost() {
     careless.release_wait(LONG).unwrap();
 }
 
-/// A changed password locks the sentinels and the replica out of the master. For them this is a network failure. The
-/// holder has another login and notices nothing.
+/// A changed password locks the sentinels and the replica out of the master. For them this is a
+/// network failure. The holder has another login and notices nothing.
 #[test]
 fn a_master_that_only_the_holder_reaches_ends_the_lock() {
     needs!(Users);

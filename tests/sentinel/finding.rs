@@ -34,7 +34,8 @@ fn any_live_sentinel_leads_to_the_master() {
     assert!(finding.found.starts_with("2 of 3"), "{}", finding.found);
     estate.sentinels[0].start();
 
-    // A sentinel that accepts connections but does not answer delays the first acquire by half a second.
+    // A sentinel that accepts connections but does not answer delays the first acquire by half a
+    // second.
     estate.sentinels[1].stop();
     let client = client(&estate.url_of(&[1, 2]));
     let begun = Instant::now();
@@ -116,7 +117,8 @@ fn sentinels_can_have_a_login_of_their_own() {
     for lock in &locks {
         lock.acquire(wait(LONG)).unwrap();
     }
-    // This login may not do all that the monitoring needs. The client keeps trying, and the lock stays.
+    // This login may not do all that the monitoring needs. The client keeps trying, and the lock
+    // stays.
     std::thread::sleep(Duration::from_millis(2500));
     for lock in &locks {
         assert!(lock.is_held());

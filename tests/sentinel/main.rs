@@ -1,5 +1,5 @@
-//! Proves that locks follow a master that Redis Sentinel names, through failovers and partitions. The tests start three
-//! sentinels, a master and a replica on loopback.
+//! Proves that locks follow a master that Redis Sentinel names, through failovers and partitions.
+//! The tests start three sentinels, a master and a replica on loopback.
 //!
 //! `PORTALOCK_SERVER` names another server program.
 

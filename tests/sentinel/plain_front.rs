@@ -1,4 +1,5 @@
-//! A plain URL in front of sentinels, as with a load balancer: new connections follow the master, and open ones stay.
+//! A plain URL in front of sentinels, as with a load balancer: new connections follow the master,
+//! and open ones stay.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -119,7 +120,8 @@ fn holds_outlive_a_failover(estate: &Estate, configure: impl Fn(&str) -> String)
     estate.hand_over();
     estate.await_master(&estate.servers[1]);
     behind.store(estate.servers[1].port(), Ordering::SeqCst);
-    // The holders stay at the old master until the sentinels demote it, which takes several of their sessions.
+    // The holders stay at the old master until the sentinels demote it, which takes several of
+    // their sessions.
     let newcomers = holds.iter().map(|hold| {
         let newcomer = client(&url).lock(hold.lock.name(), options()).unwrap();
         newcomer.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();

@@ -91,7 +91,8 @@ fn errors_distinguish_a_bad_certificate_from_missing_tls() {
     assert!(error.message().contains("expects TLS (rediss-sentinel://)"), "{error}");
 }
 
-/// The sentinel with the client's subscription dies first. So the client has to subscribe at another one over TLS.
+/// The sentinel with the client's subscription dies first. So the client has to subscribe at
+/// another one over TLS.
 #[test]
 fn sentinels_announce_a_new_master_over_tls() {
     needs!(Tls);

@@ -1,4 +1,5 @@
-//! The threads of the application, each with a lock object of the library, and the connections that their process lends them.
+//! The threads of the application, each with a lock object of the library, and the connections that
+//! their process lends them.
 
 use std::time::Duration;
 
@@ -188,7 +189,8 @@ impl World {
             }
             let has_joined = self.move_in(actor, join, shared);
             if !has_joined && self.stands(host, shared) {
-                // The server has refused a leave. The connection keeps its holds, but takes no more locks.
+                // The server has refused a leave. The connection keeps its holds, but takes no more
+                // locks.
                 self.hosts[host].shared.retain(|(_, line)| *line != shared);
                 self.retire(host, shared);
             }

@@ -1,4 +1,5 @@
-//! Tries and short timeouts at a popular lock, in processes that remember contention as a client does.
+//! Tries and short timeouts at a popular lock, in processes that remember contention as a client
+//! does.
 
 use portalock::protocol::{Mutant, Uptime};
 use portalock::simulation::{BusyLocks, RequestEvent};

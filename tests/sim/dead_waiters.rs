@@ -17,7 +17,8 @@ const WITH_THE_DEAD: Moment = 15 * SECOND;
 /// By this time all have begun to wait.
 const QUEUED: Moment = 4 * SECOND;
 
-/// Writers with default options on these hosts, in the order of their arrival. The first one holds for this time.
+/// Writers with default options on these hosts, in the order of their arrival. The first one holds
+/// for this time.
 pub fn queue(dice: &mut Dice, hosts: &[usize], hold: Moment) -> Setup {
     let role = |(place, host): (u64, &usize)| Role {
         host: *host,
@@ -51,7 +52,8 @@ pub fn queue(dice: &mut Dice, hosts: &[usize], hold: Moment) -> Setup {
     }
 }
 
-/// Host 0 dies, with or without the holder. Living waiters stand behind its waiters, or between them.
+/// Host 0 dies, with or without the holder. Living waiters stand behind its waiters, or between
+/// them.
 #[test]
 fn a_lock_does_not_stay_with_any_number_of_dead_waiters() {
     for (dead, seeds) in [(5, 24), (30, 24), (100, 24), (1_000, 6)] {

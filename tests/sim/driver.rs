@@ -1,4 +1,5 @@
-//! Connects the library's machine of a lock object to simulated connections. All decisions are the machine's.
+//! Connects the library's machine of a lock object to simulated connections. All decisions are the
+//! machine's.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -109,7 +110,8 @@ pub fn is_due(session: &Session<Plug>, is_readable: bool, now: Instant) -> bool 
     is_readable || !session.is_logged_in() || session.next_timer().is_some_and(|at| at <= now)
 }
 
-/// Stands in for a connection that has ended, and that its world has dropped while a lock object still refers to it.
+/// Stands in for a connection that has ended, and that its world has dropped while a lock object
+/// still refers to it.
 fn ended_session(now: Instant) -> Session<Plug> {
     let plugs = (Plug(Default::default()), None);
     let mut session =

@@ -33,7 +33,8 @@ pub enum Fault {
     Flood,
     /// Another client subscribes with a pattern.
     PatternSubscriber,
-    /// One socket is silent, in one direction or in both. The machine may have another failure, too.
+    /// One socket is silent, in one direction or in both. The machine may have another failure,
+    /// too.
     Block,
     /// The server runs a long script: it stalls, and then refuses all commands but the login.
     Busy,
@@ -41,7 +42,8 @@ pub enum Fault {
     RefusedLeaves,
 }
 
-/// The failures that any run may draw. Refusals are not among them: they need a session that outlasts them.
+/// The failures that any run may draw. Refusals are not among them: they need a session that
+/// outlasts them.
 pub const ALL_FAULTS: [Fault; 12] = [
     Fault::Pause,
     Fault::Crash,

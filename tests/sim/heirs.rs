@@ -1,4 +1,5 @@
-//! A request on a shared connection is cancelled. The next one joins by itself, or takes over as its heir.
+//! A request on a shared connection is cancelled. The next one joins by itself, or takes over as
+//! its heir.
 
 use portalock::Wait;
 use portalock::protocol::Mutant;
@@ -20,8 +21,8 @@ pub fn cancelled_after(span: Moment, role: Role) -> Role {
     Role { pace: Some(Pace { every: 3_600 * SECOND, cancel_after: Some(span) }), ..role }
 }
 
-/// Two requests on host 1 that give up just after another one has come `at` this time. The lock then counts as overloaded when
-/// that one gives up too.
+/// Two requests on host 1 that give up just after another one has come `at` this time. The lock
+/// then counts as overloaded when that one gives up too.
 pub fn signs_of_overload(reads: u64, at: Moment) -> [Role; 2] {
     [(at - MS / 2, MS), (at - MS / 4, 3 * MS)]
         .map(|(starts, span)| cancelled_after(span, member(1, reads, starts, MS)))
@@ -42,10 +43,12 @@ struct Scene {
 }
 
 impl Scene {
-    /// The cancel meets each stage of the first request: its join, its ping, its way into the line, and the wait.
+    /// The cancel meets each stage of the first request: its join, its ping, its way into the line,
+    /// and the wait.
     fn all(is_overloaded: bool) -> Vec<Self> {
         let mut scenes = Vec::new();
-        // An heir may outlast its timeout by 250 ms. So a distant one needs a longer timeout for its round trips.
+        // An heir may outlast its timeout by 250 ms. So a distant one needs a longer timeout for
+        // its round trips.
         for times in [[6, 10], [20, 33], [60, 100], [200, 400]] {
             let [round_trip, short] = times.map(|time| time * MS);
             for (waiters, reads) in [(0, 0), (0, 8), (2, 0), (2, 8), (6, 0), (40, 0)] {
@@ -94,7 +97,8 @@ impl Scene {
         world
     }
 
-    /// The holder and its waiters crash just before the heir comes. Returns the time from the cancel to the heir's grant.
+    /// The holder and its waiters crash just before the heir comes. Returns the time from the
+    /// cancel to the heir's grant.
     fn time_to_free_lock(self, mutant: Option<Mutant>) -> Option<Moment> {
         let mut world = self.world(Some(self.cancelled_at - 2 * MS), mutant);
         world.run_until(self.cancelled_at + 3 * SECOND, has_patient_waiter_got_it);
@@ -120,7 +124,8 @@ fn without_overload_the_request_after_a_cancelled_one_gets_a_free_lock_in_one_ro
 fn an_heir_gets_a_free_lock_soon_even_with_a_short_timeout() {
     for scene in Scene::all(true) {
         let took = scene.time_to_free_lock(None);
-        // On the lock channel, the heir notices the crash by its next count. The third waiter counts every 60 ms.
+        // On the lock channel, the heir notices the crash by its next count. The third waiter
+        // counts every 60 ms.
         let most = 60 * MS + 5 * scene.round_trip + SLACK;
         assert!(took.is_some_and(|took| took <= most), "{scene:?}: {took:?}");
     }
@@ -144,10 +149,12 @@ fn an_heir_behind_a_living_holder_times_out_in_time() {
     }
 }
 
-/// A writer's host, when it comes, and when it is cancelled, in milliseconds. Hosts 1 and 2 have a shared connection each.
+/// A writer's host, when it comes, and when it is cancelled, in milliseconds. Hosts 1 and 2 have a
+/// shared connection each.
 type Writer = (usize, u64, Option<u64>);
 
-/// The holder is stopped while these writers come. Tells whether those that stay get the lock in their order.
+/// The holder is stopped while these writers come. Tells whether those that stay get the lock in
+/// their order.
 fn order_is_kept_behind_a_silent_holder(seed: u64, writers: &[Writer]) -> bool {
     let mut actors = vec![member(0, 0, 0, ASKED + 2_800 * MS)];
     let mut staying = Vec::new();
@@ -192,7 +199,8 @@ fn a_request_that_gives_up_during_a_scan_leaves_the_order_of_the_others() {
     }
 }
 
-/// No request has the time to suspect the holder, and a group is too small to count as an overload for long.
+/// No request has the time to suspect the holder, and a group is too small to count as an overload
+/// for long.
 #[test]
 fn groups_of_short_requests_pass_a_dead_holder_far_away() {
     let request = |n: u64| Role {

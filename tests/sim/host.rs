@@ -31,7 +31,8 @@ pub struct Host {
     /// The additional time for each packet from this host, and to it, if the connection is slow.
     /// Then packets also come in small pieces.
     pub crawls: Option<[Moment; 2]>,
-    /// With limited bandwidth, when the link has carried all packets so far, from this host and to it.
+    /// With limited bandwidth, when the link has carried all packets so far, from this host and to
+    /// it.
     pub link_free_at: [Moment; 2],
     pub lines: Vec<Option<Line>>,
     pub pool: Vec<usize>,

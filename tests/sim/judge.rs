@@ -140,7 +140,8 @@ impl Judge {
         self.troubles.push(Trouble { host, from, to, excuses_loss: true });
     }
 
-    /// Records a time in which the server refuses commands. That may delay acquires, but must end no hold.
+    /// Records a time in which the server refuses commands. That may delay acquires, but must end
+    /// no hold.
     pub fn refusals(&mut self, from: Moment, to: Moment) {
         self.troubles.push(Trouble { host: None, from, to, excuses_loss: false });
     }

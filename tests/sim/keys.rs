@@ -13,7 +13,8 @@ struct Counter {
 pub struct Keys {
     counters: BTreeMap<Vec<u8>, Counter>,
     now_ms: u64,
-    /// When a counter reaches the first value of such a pair, it is set to the second one. That happens once.
+    /// When a counter reaches the first value of such a pair, it is set to the second one. That
+    /// happens once.
     pub jumps: Vec<(i64, i64)>,
 }
 

@@ -17,7 +17,8 @@ const SEEDS: u64 = 12;
 const LOCKS: usize = 8;
 
 impl World {
-    /// Checks that a process sends about one full list a second. Two may follow each other, and one may be held up.
+    /// Checks that a process sends about one full list a second. Two may follow each other, and one
+    /// may be held up.
     pub fn was_listed(&mut self, conn: usize) {
         if self.network[conn].line == NO_LINE {
             return;
@@ -156,7 +157,8 @@ fn a_distant_waiter_passes_a_dead_host() {
         let mut setup = silent_holder(dice, session(8 * SECOND, 0), 1, 4 * SECOND, 20 * SECOND);
         setup.planned[0].1 = Fault::Vanish;
         setup.actors[0].waits = [Wait::Forever; 2];
-        // The second list of a shared connection takes two round trips, which is too long at this distance.
+        // The second list of a shared connection takes two round trips, which is too long at this
+        // distance.
         setup.shares[0] = false;
         setup.actors[1].starts = 4 * SECOND;
         setup.actors[1].session = setup.actors[0].session;

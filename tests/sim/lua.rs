@@ -8,7 +8,8 @@ use portalock::simulation::{Hash, Reply, ScriptHost};
 
 use crate::scripts::{Data, number};
 
-/// No script is expected to fail here, so `pcall` need not catch anything. As in Redis 7, a script can ask what is allowed.
+/// No script is expected to fail here, so `pcall` need not catch anything. As in Redis 7, a script
+/// can ask what is allowed.
 const PRELUDE: &str = "redis = {call = function(...) return redis.pcall(...) end, acl_check_cmd = function() return true end}";
 
 /// The expiry of a key that has none.
@@ -23,8 +24,8 @@ thread_local! {
     static COMPILED: RefCell<HashMap<String, Function>> = RefCell::default();
 }
 
-/// Runs a script with the words that follow it in `EVAL`. Panics if it fails, calls `INFO`, or touches a key that the
-/// words do not declare: managed services refuse that.
+/// Runs a script with the words that follow it in `EVAL`. Panics if it fails, calls `INFO`, or
+/// touches a key that the words do not declare: managed services refuse that.
 pub fn run(script: &str, words: &[&[u8]], data: &mut Data<'_>) -> Reply {
     let (keys, arguments) = words[1..].split_at(number(words[0]) as usize);
     let outcome = LUA.with(|lua| {

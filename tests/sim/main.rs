@@ -6,10 +6,14 @@
 //! * [`agenda`]: the next events. [`clock`]: the time of one machine.
 //! * [`node`], [`keys`], [`resp`]: the Redis node, which reads and writes bytes.
 //! * [`scripts`], [`lua`]: its scripts, in Rust and in Lua.
-//! * [`network`], [`socket`]: the connections of all worlds, and their failures. [`traffic`]: their packets as events.
-//! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
-//! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the checks.
-//! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`overload`], [`heirs`], [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`]: many runs.
+//! * [`network`], [`socket`]: the connections of all worlds, and their failures. [`traffic`]: their
+//!   packets as events.
+//! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the
+//!   connections.
+//! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the
+//!   checks.
+//! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`overload`], [`heirs`],
+//!   [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`]: many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 //! * [`routing`]: the way to the server, through DNS, sentinels or a cluster.

@@ -7,8 +7,8 @@
 //! * `NeverPassOver` needs a waiter that has stopped in the line.
 //! * `TakeOldCount` and `TakeEarlyPongs` show in one seed of some thousands.
 //!
-//! `NeverLook` needs all members with a seat to crash together, so `dead_waiters.rs` has a scene for it. `ScanOnlyInTurn` and
-//! `PutOffScan` need an overload, which `arrivals.rs` has.
+//! `NeverLook` needs all members with a seat to crash together, so `dead_waiters.rs` has a scene
+//! for it. `ScanOnlyInTurn` and `PutOffScan` need an overload, which `arrivals.rs` has.
 
 use portalock::protocol::Mutant;
 
@@ -18,8 +18,8 @@ use crate::scenarios::PERIOD;
 /// The most seeds that are tried.
 const TRIES: u64 = 2_000;
 
-/// Few seeds show some of the faults. So the search begins with a seed that has shown the fault, and
-/// goes through others of its scenario if the protocol has changed since.
+/// Few seeds show some of the faults. So the search begins with a seed that has shown the fault,
+/// and goes through others of its scenario if the protocol has changed since.
 fn is_caught(mutant: Mutant, first: u64) {
     let mut seeds = (0..TRIES).map(|n| first + n * PERIOD);
     let caught = seeds.find_map(|seed| Some((seed, run(seed, Some(mutant)).violation?)));

@@ -1,7 +1,9 @@
-//! The network of all worlds: connections between hosts and servers, their packets, and the failures that can strike them.
+//! The network of all worlds: connections between hosts and servers, their packets, and the
+//! failures that can strike them.
 //!
-//! The network draws no random numbers, so each world says how long its packets take. A world whose time goes in steps calls
-//! [`Network::carry`] in each step. [`traffic`](crate::traffic) instead makes an event of each packet.
+//! The network draws no random numbers, so each world says how long its packets take. A world whose
+//! time goes in steps calls [`Network::carry`] in each step. [`traffic`](crate::traffic) instead
+//! makes an event of each packet.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,8 +27,8 @@ pub const SEGMENT: usize = 1_460;
 pub struct Buffers {
     /// The most bytes that a client can send before the server has received them.
     pub send: usize,
-    /// The most bytes that are on their way to a client, or that it has not read. All others wait in
-    /// the server.
+    /// The most bytes that are on their way to a client, or that it has not read. All others wait
+    /// in the server.
     pub receive: usize,
     /// The most bytes that may wait in the server. With more the server closes the connection.
     pub output_limit: usize,
@@ -115,8 +117,8 @@ pub struct Conn {
     has_handshakes: bool,
     /// Whether the client has sent its last packet.
     pub finished: bool,
-    /// The process on the host, and its session, in the world that makes an event of each packet. Only that world uses the
-    /// fields from here on.
+    /// The process on the host, and its session, in the world that makes an event of each packet.
+    /// Only that world uses the fields from here on.
     pub life: u32,
     pub line: usize,
     /// How long the client's operating system keeps the connection while no packet comes.
@@ -128,7 +130,8 @@ pub struct Conn {
 }
 
 impl Conn {
-    /// Whether the client has closed its socket, or has died. The socket of a dead process has no other owner.
+    /// Whether the client has closed its socket, or has died. The socket of a dead process has no
+    /// other owner.
     pub fn is_closed(&self) -> bool {
         self.socket.borrow().closed || Rc::strong_count(&self.socket) == 1
     }
@@ -189,7 +192,8 @@ impl<const COUNT: usize> Servers for [Node; COUNT] {
 }
 
 pub struct Network {
-    /// All connections so far, by their ids. The first is a placeholder, because a server's ids begin at 1.
+    /// All connections so far, by their ids. The first is a placeholder, because a server's ids
+    /// begin at 1.
     conns: Vec<Conn>,
     /// The ids of the connections that [`Network::carry`] still has to serve.
     live: Vec<usize>,
@@ -222,8 +226,8 @@ impl Network {
         Plug(conn.socket.clone())
     }
 
-    /// Makes a connection without handshakes. It is open at once. After the client has closed it, it ends as soon as the server
-    /// has read all its bytes.
+    /// Makes a connection without handshakes. It is open at once. After the client has closed it,
+    /// it ends as soon as the server has read all its bytes.
     pub fn connect(&mut self, servers: &mut impl Servers, host: usize, server: usize) -> Plug {
         let conn = self.add(host, server);
         servers.node(server).accept(conn.id);
@@ -240,7 +244,8 @@ impl Network {
         &mut self.conns[id]
     }
 
-    /// The connections, without those that `carry`, `sever` or `reset` have found to be over at both ends.
+    /// The connections, without those that `carry`, `sever` or `reset` have found to be over at
+    /// both ends.
     pub fn live(&self) -> impl Iterator<Item = &Conn> {
         self.live.iter().map(|id| &self.conns[*id])
     }
@@ -250,7 +255,8 @@ impl Network {
         self.conns[conns].iter().any(|conn| conn.socket.borrow().is_readable())
     }
 
-    /// Holds back the packets of a host in these directions, also those of later connections. This replaces an earlier cut.
+    /// Holds back the packets of a host in these directions, also those of later connections. This
+    /// replaces an earlier cut.
     pub fn cut(&mut self, host: usize, ways: [bool; 2], until: Moment) {
         self.cut_until[host] = ways.map(|is_cut| if is_cut { until } else { 0 });
     }
@@ -337,8 +343,8 @@ impl Network {
         self.conns[id].lane(way).pop(now)
     }
 
-    /// Sends what the clients and the servers have written, and delivers the packets that are due. `delay` tells how long a
-    /// packet takes, from its host and its direction.
+    /// Sends what the clients and the servers have written, and delivers the packets that are due.
+    /// `delay` tells how long a packet takes, from its host and its direction.
     pub fn carry(
         &mut self,
         servers: &mut impl Servers,

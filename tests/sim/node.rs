@@ -77,7 +77,8 @@ pub enum Echoes {
     #[default]
     Intact,
     Lost,
-    /// As in Valkey 9 with many I/O threads: the payload comes before the reply, and the rest after it.
+    /// As in Valkey 9 with many I/O threads: the payload comes before the reply, and the rest after
+    /// it.
     Garbled,
 }
 
@@ -92,7 +93,8 @@ pub struct Node {
     pub replication_id: u64,
     /// In seconds.
     pub uptime: u64,
-    /// In a cluster, whether it has stood for election. It has forgotten its promotion, as a replica that never synchronised does.
+    /// In a cluster, whether it has stood for election. It has forgotten its promotion, as a
+    /// replica that never synchronised does.
     pub has_stood: Option<bool>,
     /// How it has got a second replication id, if it has.
     pub shift: Option<Shift>,
@@ -112,7 +114,8 @@ pub struct Node {
     /// Whether the reply to a publish comes before its message, as in Redis 7.2 and newer.
     pub reply_first: bool,
     pub echoes: Echoes,
-    /// `PUBSUB NUMSUB` is far too high for channels with these numbers of subscribers, as in Valkey 9.
+    /// `PUBSUB NUMSUB` is far too high for channels with these numbers of subscribers, as in
+    /// Valkey 9.
     pub miscounts: Vec<usize>,
     /// The number of pattern subscribers. They receive all messages and never answer.
     pub pattern_subscribers: i64,

@@ -1,5 +1,6 @@
-//! An operator looks at the locks and reaps, with the library's observer. No lock may look free during a hold. The checks of
-//! every run see to it that no holder is reaped before the time that it announces, and no live member at all.
+//! An operator looks at the locks and reaps, with the library's observer. No lock may look free
+//! during a hold. The checks of every run see to it that no holder is reaped before the time that
+//! it announces, and no live member at all.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -145,7 +146,8 @@ fn no_lock_looks_free_during_a_hold_and_no_live_member_is_reaped() {
     assert!(counts.held > 500 && counts.unclear > 20, "{counts:?}");
 }
 
-/// A holder falls silent, and nobody waits. Returns how many connections a hasty operator ends, and what is wrong with that.
+/// A holder falls silent, and nobody waits. Returns how many connections a hasty operator ends, and
+/// what is wrong with that.
 fn reap_silent_holder(seed: u64, clock: Option<Clock>) -> (usize, Option<String>) {
     let mut dice = Dice::with_seed(seed);
     let at = HELD + dice.below(SECOND);

@@ -1,7 +1,7 @@
 //! Checks that a lock's commands reach the server in the order in which the protocol has made them.
 //!
-//! The explorer proves safety only for that order. One pair of commands shows it on the wire: a member
-//! answers a ping as `leaving` only after it has sent its `UNSUBSCRIBE`.
+//! The explorer proves safety only for that order. One pair of commands shows it on the wire: a
+//! member answers a ping as `leaving` only after it has sent its `UNSUBSCRIBE`.
 
 use std::collections::HashMap;
 
@@ -38,10 +38,12 @@ impl CommandOrder {
                 }
             }
             [b"PUBLISH", response, pong] if is_leaving(pong) => {
-                // With RESP2, a session opens its connection for channels directly before the other one.
+                // With RESP2, a session opens its connection for channels directly before the other
+                // one.
                 let member = conn - usize::from(self.is_resp2);
                 let lock = response[..response.len() - RESPONSE_SUFFIX].to_vec();
-                // The member got the ping, so it left after the asker had subscribed for the answers.
+                // The member got the ping, so it left after the asker had subscribed for the
+                // answers.
                 if self.latest_leaves.get(&(member, lock)) < self.first_joins.get(*response) {
                     self.violation =
                         Some(format!("a pong of connection {member} passes its leave"));

@@ -1,4 +1,5 @@
-//! One lock gets more requests than it can serve. They come at random times, and give up after half a second.
+//! One lock gets more requests than it can serve. They come at random times, and give up after half
+//! a second.
 
 use portalock::Wait;
 use portalock::protocol::Mutant;
@@ -21,8 +22,8 @@ const LOADS: [u64; 3] = [2, 5, 10];
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Limit {
     Timeout,
-    /// As with a context in Go: a cancel comes at the deadline. The library's limit ends 20 ms later, or with `leaves_early` at the
-    /// deadline, rounded up.
+    /// As with a context in Go: a cancel comes at the deadline. The library's limit ends 20 ms
+    /// later, or with `leaves_early` at the deadline, rounded up.
     Deadline,
     /// The library does not know the time.
     Cancel,
@@ -58,7 +59,8 @@ const FAR: Flood = Flood {
 const SHARED: Flood = Flood { is_shared: true, leaves_early: false, ..FAR };
 
 impl Flood {
-    /// The least time from one grant to the next. A hand-over takes one round trip, and a fencing token another.
+    /// The least time from one grant to the next. A hand-over takes one round trip, and a fencing
+    /// token another.
     fn turn(self) -> Moment {
         WORK + self.round_trip * if self.fencing { 2 } else { 1 }
     }
@@ -204,8 +206,9 @@ fn each_shared_connection_overtakes_a_patient_waiter_at_most_once() {
     }
 }
 
-/// Behind one long holder, which may be dead, a request on host 1 gives up after `limit`. A later request waits on the same
-/// shared connection, and `others` have come between the two. Tells whether all are served in their order.
+/// Behind one long holder, which may be dead, a request on host 1 gives up after `limit`. A later
+/// request waits on the same shared connection, and `others` have come between the two. Tells
+/// whether all are served in their order.
 fn order_is_kept(
     (is_dead, others, reads): (bool, u64, u64),
     is_overloaded: bool,
@@ -235,7 +238,8 @@ fn order_is_kept(
 #[test]
 fn behind_one_holder_a_request_that_gives_up_changes_no_order() {
     for case in [(false, 1, 0), (false, 6, 0), (false, 1, 8), (true, 1, 0), (true, 6, 0)] {
-        // The steps are shorter than a round trip, so the first request also gives up during a ping.
+        // The steps are shorter than a round trip, so the first request also gives up during a
+        // ping.
         for limit in sample_of((1_000..1_500).step_by(5)) {
             assert!(order_is_kept(case, false, limit, None), "{case:?}, {limit} ms");
             assert!(order_is_kept(case, true, limit, None), "{case:?}, {limit} ms, overloaded");
@@ -260,7 +264,8 @@ fn nobody_leaves_a_line_that_can_be_served_in_time() {
     }
 }
 
-/// The last waiter finds a hopeless line, but all others give up. The holder releases shortly before that waiter's timeout.
+/// The last waiter finds a hopeless line, but all others give up. The holder releases shortly
+/// before that waiter's timeout.
 #[test]
 fn nobody_leaves_a_line_that_has_emptied() {
     for seed in 1..=share_of(8) {
@@ -274,9 +279,10 @@ fn nobody_leaves_a_line_that_has_emptied() {
     }
 }
 
-/// A request has 4 s, and finds 80 waiters with quick holds, which wait for `patience`. Its own round trips take 100 ms until
-/// `slow_until`, so it takes the line for hopeless. `later` waiters come after it, and the holder releases in the last quarter of
-/// its time. Tells whether it is served.
+/// A request has 4 s, and finds 80 waiters with quick holds, which wait for `patience`. Its own
+/// round trips take 100 ms until `slow_until`, so it takes the line for hopeless. `later` waiters
+/// come after it, and the holder releases in the last quarter of its time. Tells whether it is
+/// served.
 fn slow_waiter_is_served(
     seed: u64,
     leaves_early: bool,
@@ -318,8 +324,8 @@ fn a_slow_first_reply_does_not_make_a_line_hopeless() {
     }
 }
 
-/// A far request has 4 s, and finds 8 waiters. 80 more come while it is on its way into the line, which then stands still. The
-/// holder releases shortly before the request's timeout.
+/// A far request has 4 s, and finds 8 waiters. 80 more come while it is on its way into the line,
+/// which then stands still. The holder releases shortly before the request's timeout.
 #[test]
 fn waiters_with_later_tickets_cost_a_far_waiter_no_grant() {
     for (seed, burst_after) in (1..).zip((100..450).step_by(50)) {

@@ -1,8 +1,9 @@
 //! The promise of a session timeout: a program stops believing in its lock, and is told so, a grace
 //! before another one can get it.
 //!
-//! There are two exceptions. A connection that a failure has ended looks like a crash to the server.
-//! And a process that stands still at its deadline is told late, although `is_held` is false in time.
+//! There are two exceptions. A connection that a failure has ended looks like a crash to the
+//! server. And a process that stands still at its deadline is told late, although `is_held` is
+//! false in time.
 
 use std::ops::Range;
 
@@ -23,8 +24,8 @@ pub struct Belief {
     until: Moment,
     /// When the loss was reported.
     told: Option<Moment>,
-    /// How many channels its connection had left at the latest check of the membership. To repeat that
-    /// check at every event would be slow with a thousand holds.
+    /// How many channels its connection had left at the latest check of the membership. To repeat
+    /// that check at every event would be slow with a thousand holds.
     checked_leaves: Option<u64>,
 }
 

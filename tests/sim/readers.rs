@@ -12,7 +12,8 @@ use crate::scenarios::{HELD, session, silent_holder};
 use crate::setup::{Expected, Setup};
 use crate::world::{Outcome, World};
 
-/// The writer's host vanishes at `at`, and has to be passed `more` after its time. Each reader is a process.
+/// The writer's host vanishes at `at`, and has to be passed `more` after its time. Each reader is a
+/// process.
 fn crowd(dice: &mut Dice, readers: u64, wait: Wait, at: Moment, more: Moment) -> Setup {
     let timeouts = session(4 * SECOND, 500 * MS);
     let mut setup = silent_holder(dice, timeouts, readers, at, more);

@@ -73,10 +73,11 @@ impl World {
         true
     }
 
-    /// Tells whether the server has refused a pong, or the removal of a note, to the session with this
-    /// connection for channels. A waiter may then reap it, so it has to give up its holds.
+    /// Tells whether the server has refused a pong, or the removal of a note, to the session with
+    /// this connection for channels. A waiter may then reap it, so it has to give up its holds.
     pub fn has_dropped_pong(&self, conn: usize) -> bool {
-        // With RESP2, a session opens its connection for other commands directly after that for channels.
+        // With RESP2, a session opens its connection for other commands directly after that for
+        // channels.
         self.node.refusals.reapable.contains(&(conn + usize::from(self.setup.is_resp2)))
     }
 }

@@ -144,8 +144,8 @@ fn the_first_seeds_have_no_violation() {
     must_hold(run_many(1, |seed| seed <= share_of(SEEDS), None));
 }
 
-/// If all members on the lock channel are killed, waiters from the middle of the line may notice it first. The others
-/// must not lose their turns. `PORTALOCK_SIM_LINES` sets the number of seeds.
+/// If all members on the lock channel are killed, waiters from the middle of the line may notice it
+/// first. The others must not lose their turns. `PORTALOCK_SIM_LINES` sets the number of seeds.
 #[test]
 fn a_long_line_is_served_in_order() {
     for seed in 1..=setting("PORTALOCK_SIM_LINES").unwrap_or(share_of(LONG_LINES)) {

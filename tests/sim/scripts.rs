@@ -1,5 +1,5 @@
-//! The scripts at the simulated node. Most runs use their Rust versions, which are faster. The others run the library's Lua
-//! files beside those, and compare each reply and each effect.
+//! The scripts at the simulated node. Most runs use their Rust versions, which are faster. The
+//! others run the library's Lua files beside those, and compare each reply and each effect.
 
 use std::collections::BTreeSet;
 

@@ -250,8 +250,8 @@ impl Setup {
         micros(longest + drift_in(longest)).max(self.unavailable[lock])
     }
 
-    /// Returns the longest time of a pipeline in one direction. With RESP2 each change of the socket
-    /// costs a round trip.
+    /// Returns the longest time of a pipeline in one direction. With RESP2 each change of the
+    /// socket costs a round trip.
     pub fn slowest_step(&self) -> Moment {
         self.queueing + if self.is_resp2 { 3 * (self.slowest() + WAKE) } else { self.slowest() }
     }

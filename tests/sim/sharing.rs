@@ -1,7 +1,8 @@
-//! Many locks on one connection. The traffic of one lock, or a command that is refused to it, must not
-//! cost another lock its hold.
+//! Many locks on one connection. The traffic of one lock, or a command that is refused to it, must
+//! not cost another lock its hold.
 //!
-//! `PORTALOCK_SIM_SEED` prints the trace of one seed, and `PORTALOCK_SIM_SHARING` sets the number of seeds.
+//! `PORTALOCK_SIM_SEED` prints the trace of one seed, and `PORTALOCK_SIM_SHARING` sets the number
+//! of seeds.
 
 use portalock::Wait;
 use portalock::protocol::Mutant;
@@ -101,8 +102,8 @@ fn shared(dice: &mut Dice, actors: Vec<Role>) -> Setup {
 /// By this time the first holders of [`standbys`] have their locks, and the waiters begin.
 const WAITS_BEGIN: Moment = 5 * SECOND;
 
-/// One host holds `count` locks, and another waits for them all. The latter holds one more lock, for
-/// which the third host waits.
+/// One host holds `count` locks, and another waits for them all. The latter holds one more lock,
+/// for which the third host waits.
 fn standbys(dice: &mut Dice, count: usize, path: Path) -> Setup {
     let mut actors = vec![keeper(STANDBY, 0, 0), keeper(2, 0, WAITS_BEGIN)];
     for lock in 1..=count {
@@ -173,8 +174,8 @@ fn worker(dice: &mut Dice, host: usize, lock: usize) -> Role {
     }
 }
 
-/// Workers on a few locks. Two hosts also hold a lock of their own throughout. The third one does not,
-/// so it is free to end its connection.
+/// Workers on a few locks. Two hosts also hold a lock of their own throughout. The third one does
+/// not, so it is free to end its connection.
 fn refusing_server(dice: &mut Dice) -> Setup {
     let bystander = |host| Role { section: (4 * SECOND, 4 * SECOND), ..keeper(host, host, 0) };
     let mut actors = vec![bystander(0), bystander(1)];
@@ -184,7 +185,8 @@ fn refusing_server(dice: &mut Dice) -> Setup {
             actors.push(worker(dice, host, lock));
         }
     }
-    // All refusals together are shorter than half of this, so no deadline passes for lack of health checks.
+    // All refusals together are shorter than half of this, so no deadline passes for lack of health
+    // checks.
     for role in &mut actors {
         role.session = Some(session(8 * SECOND, 200 * MS));
     }

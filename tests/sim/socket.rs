@@ -1,4 +1,5 @@
-//! The client's end of a connection, between the library and the [`Network`](crate::network::Network).
+//! The client's end of a connection, between the library and the
+//! [`Network`](crate::network::Network).
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -38,7 +39,8 @@ impl Socket {
         !self.closed && (!self.inbox.is_empty() || (self.ended.is_some() && !self.told))
     }
 
-    /// Ends the connection, unless it has already ended in another way. Returns whether this is the end that the client reads.
+    /// Ends the connection, unless it has already ended in another way. Returns whether this is the
+    /// end that the client reads.
     pub fn end(&mut self, end: End) -> bool {
         *self.ended.get_or_insert(end) == end
     }

@@ -87,7 +87,8 @@ impl World {
         plug
     }
 
-    /// Puts a packet on the link of a host, which all its connections share. Returns when it arrives.
+    /// Puts a packet on the link of a host, which all its connections share. Returns when it
+    /// arrives.
     fn transmit(&mut self, host: usize, way: usize, packet: &Packet) -> Moment {
         let late = self.latency(host, way);
         let Some(bits_a_second) = self.setup.bandwidth.get(&host) else { return self.now + late };

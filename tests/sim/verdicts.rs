@@ -21,8 +21,8 @@ impl World {
     /// Handles a grant.
     pub fn is_granted(&mut self, actor: usize, token: Option<u64>) {
         let Some(wait) = self.judge.ended(actor, self.now) else { return };
-        // A waiter leaves the line just before its timeout. One whose connection has ended, or that is cancelled,
-        // does not know it yet.
+        // A waiter leaves the line just before its timeout. One whose connection has ended, or that
+        // is cancelled, does not know it yet.
         let soon = self.now + 3 * (2 * self.setup.slowest_step() + WAKE) + WAKE;
         let gone = self.judge.waits.iter().filter(|(other, its)| {
             let (other, host) =
@@ -78,7 +78,8 @@ impl World {
     /// Checks acquires that the protocol has decided. It may grant the lock some time before the
     /// holder knows, because the holder may first need a fencing token.
     pub fn may_have_decided(&mut self, host: usize, line: usize) {
-        // The order is judged only for waiters with a connection of their own, and this search is slow with many locks.
+        // The order is judged only for waiters with a connection of their own, and this search is
+        // slow with many locks.
         if !self.setup.shares.contains(&false) {
             return;
         }
@@ -144,8 +145,9 @@ impl World {
         self.must_have_had_trouble(actor, "has lost the lock");
     }
 
-    /// Checks that no hold is lost while its server and its network are healthy. Neither the failure of
-    /// another host nor the traffic or the refused commands of another lock are an excuse.
+    /// Checks that no hold is lost while its server and its network are healthy. Neither the
+    /// failure of another host nor the traffic or the refused commands of another lock are an
+    /// excuse.
     fn must_have_cause_for_loss(&mut self, actor: usize) {
         let Some(&Hold { conn, lock, .. }) = self.judge.holds.get(&actor) else { return };
         let host = self.network[conn].host;

@@ -42,8 +42,9 @@ impl Cluster {
             ("cluster-preferred-endpoint-type", "hostname"),
         ];
         let named = if authority.has_names() { &named[..] } else { &[] };
-        // A node drops a link that is silent for half of its timeout. On a busy machine the TLS handshakes take longer than half
-        // of `NODE_TIMEOUT`, and each new link adds to the load, so the cluster would never form.
+        // A node drops a link that is silent for half of its timeout. On a busy machine the TLS
+        // handshakes take longer than half of `NODE_TIMEOUT`, and each new link adds to the load,
+        // so the cluster would never form.
         let own = [("tls-cluster", "yes"), ("cluster-node-timeout", "5000")];
         let secure = || {
             let tls = authority.settings_among_others();
@@ -66,8 +67,8 @@ impl Cluster {
 
     fn of(nodes: Vec<Server>, scheme: &'static str) -> Self {
         let cluster = Self { nodes, scheme, host: None };
-        // While the nodes meet, a busy machine can make them take a master for dead. Its new replica must not replace it, or the
-        // test would look for its slots at the wrong node.
+        // While the nodes meet, a busy machine can make them take a master for dead. Its new
+        // replica must not replace it, or the test would look for its slots at the wrong node.
         cluster.configure("cluster-replica-no-failover", "yes");
         cluster.form();
         cluster.configure("cluster-replica-no-failover", "no");
@@ -205,7 +206,8 @@ impl Cluster {
         }
     }
 
-    /// Whether a node lets clients leave the channels of a slot that it is moving. Redis 7.2 to 8.0 answer with `ASK`.
+    /// Whether a node lets clients leave the channels of a slot that it is moving. Redis 7.2 to 8.0
+    /// answer with `ASK`.
     pub fn lets_leave(&self, at: usize, name: &str) -> bool {
         redis::cmd("SUNSUBSCRIBE").arg(name).exec(&mut self.nodes[at].connection()).is_ok()
     }
@@ -278,8 +280,9 @@ fn has_slot(node: &Server, master: &str, slot: u16) -> bool {
     ranges.any(|range| range.contains(&slot))
 }
 
-/// Tells whether the node names a replica for all slots to clients. It leaves a replica out until it has heard that the replica
-/// has received data, which can be seconds after the replica has connected.
+/// Tells whether the node names a replica for all slots to clients. It leaves a replica out until
+/// it has heard that the replica has received data, which can be seconds after the replica has
+/// connected.
 fn lists_replicas(node: &Server) -> bool {
     let ranges: Vec<Vec<redis::Value>> = node.run(&["CLUSTER", "SLOTS"]);
     // A range begins with its first slot, its last slot and its master.

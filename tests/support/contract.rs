@@ -1,4 +1,5 @@
-//! What every kind of lock object promises. Each kind is set up so that one holder excludes all others.
+//! What every kind of lock object promises. Each kind is set up so that one holder excludes all
+//! others.
 
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};

@@ -8,13 +8,15 @@ use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Resul
 /// A time limit that is longer than any acquire waits with the default times.
 const STUCK: Duration = Duration::from_secs(120);
 
-/// Returns by which factor a sanitizer slows this process down, as `./dev sanitize` says. Otherwise that is 1.
+/// Returns by which factor a sanitizer slows this process down, as `./dev sanitize` says. Otherwise
+/// that is 1.
 pub fn slowdown() -> u32 {
     std::env::var("PORTALOCK_SLOWDOWN").map_or(1, |factor| factor.parse().unwrap())
 }
 
-/// Returns the default options, with times that are longer by the [`slowdown`]. One thread checks all connections of a process.
-/// Under a sanitizer it cannot serve a thousand of them in the default session timeout.
+/// Returns the default options, with times that are longer by the [`slowdown`]. One thread checks
+/// all connections of a process. Under a sanitizer it cannot serve a thousand of them in the
+/// default session timeout.
 pub fn options() -> LockOptions {
     let mut options = LockOptions::new();
     if slowdown() > 1 {

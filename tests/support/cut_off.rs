@@ -151,8 +151,8 @@ impl<'a> Topology<'a> {
         Self::new(format!("redis://127.0.0.1:{}", server.port()), std::slice::from_ref(server), &[])
     }
 
-    /// Creates the user `portalock` as a page of the documentation says, and logs in as that user. On a server without
-    /// users nothing changes.
+    /// Creates the user `portalock` as a page of the documentation says, and logs in as that user.
+    /// On a server without users nothing changes.
     pub fn with_user_of(self, rules: &str) -> Self {
         if !has(Feature::Users) {
             return self;
@@ -229,7 +229,8 @@ impl<'a> Topology<'a> {
             next.release_wait(LONG).unwrap();
             holder.lock.acquire(Wait::For(LONG)).unwrap();
         };
-        // Under a sanitizer all cases together need more than a core, and a starved holder cannot stop in time.
+        // Under a sanitizer all cases together need more than a core, and a starved holder cannot
+        // stop in time.
         let at_once = if super::crowd::slowdown() > 1 { 8 } else { cases.len() };
         for cases in cases.chunks(at_once) {
             side_by_side(cases, check);

@@ -1,4 +1,5 @@
-//! What the server under test can do. A test adapts itself with [`has`], or skips itself with `needs!`.
+//! What the server under test can do. A test adapts itself with [`has`], or skips itself with
+//! `needs!`.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -23,8 +24,9 @@ macro_rules! needs {
 pub enum Feature {
     /// 6.0: the command `HELLO`.
     Hello,
-    /// Locks use RESP3: the server has `HELLO`, and does not garble messages as Valkey 9 with many I/O threads does. Otherwise
-    /// each member has two connections, which wait for each other, and a new client joins twice, because it tries RESP3 first.
+    /// Locks use RESP3: the server has `HELLO`, and does not garble messages as Valkey 9 with many
+    /// I/O threads does. Otherwise each member has two connections, which wait for each other, and
+    /// a new client joins twice, because it tries RESP3 first.
     Resp3,
     /// 6.0.
     Users,
@@ -42,7 +44,8 @@ pub enum Feature {
     ClientLimitInInfo,
     /// 6.2: settings that stretch the loading of a few keys.
     SlowLoading,
-    /// 7.0: subcommands have their own statistics, and a rule can take one away. `MONITOR` shows `CLIENT SETNAME`.
+    /// 7.0: subcommands have their own statistics, and a rule can take one away. `MONITOR` shows
+    /// `CLIENT SETNAME`.
     Subcommands,
     /// 7.0: rules such as `%RW~jobs`.
     KeyPermissions,
@@ -62,7 +65,8 @@ pub enum Feature {
     SubscribeWhenFull,
     /// `PUBSUB NUMSUB` is always right. That of Valkey 9 is not.
     TrueCounts,
-    /// A fault of Valkey 9: with some settings it garbles what a RESP3 connection publishes to itself.
+    /// A fault of Valkey 9: with some settings it garbles what a RESP3 connection publishes to
+    /// itself.
     GarbledEchoes,
 }
 
@@ -111,7 +115,8 @@ impl Feature {
     }
 }
 
-/// A server can know the settings for TLS and lack the code. One that has it refuses to start without a certificate.
+/// A server can know the settings for TLS and lack the code. One that has it refuses to start
+/// without a certificate.
 fn asks_for_certificate() -> bool {
     let mut command = std::process::Command::new(super::server_program());
     let ended =
@@ -131,7 +136,8 @@ fn echoes_intact(server: &Server) -> bool {
         .contains(&format!("message\r\n$3\r\nown\r\n$200\r\n{text}\r\n"))
 }
 
-/// Asks a server of its own, so the answer changes no statistics and depends on no settings of a test.
+/// Asks a server of its own, so the answer changes no statistics and depends on no settings of a
+/// test.
 pub fn has(feature: Feature) -> bool {
     static KNOWN: Mutex<BTreeMap<Feature, bool>> = Mutex::new(BTreeMap::new());
     *KNOWN.lock().unwrap().entry(feature).or_insert_with(|| feature.works_at(&Server::with(&[])))
@@ -154,12 +160,14 @@ pub fn known_rules(rules: &str) -> String {
     Vec::from_iter(known).join(" ")
 }
 
-/// The last words of each kind of `CLIENT PAUSE` that the server has. Without any, it pauses all commands.
+/// The last words of each kind of `CLIENT PAUSE` that the server has. Without any, it pauses all
+/// commands.
 pub fn kinds_of_pause() -> &'static [&'static [&'static str]] {
     if has(Feature::WritePause) { &[&[], &["WRITE"]] } else { &[&[]] }
 }
 
-/// Whether the doctor reports this subject on every server of this version, whatever its settings are.
+/// Whether the doctor reports this subject on every server of this version, whatever its settings
+/// are.
 pub fn is_finding_of_version(subject: &str) -> bool {
     match subject {
         "server" => !has(Feature::Hello) || !has(Feature::TrueCounts),

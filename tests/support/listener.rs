@@ -18,13 +18,15 @@ impl Drop for Kept {
     }
 }
 
-/// Keeps a socket open until this thread ends, and then shuts it down. Each test has its own thread.
+/// Keeps a socket open until this thread ends, and then shuts it down. Each test has its own
+/// thread.
 pub fn end_with_thread(socket: impl AsFd) {
     let own = socket.as_fd().try_clone_to_owned().unwrap();
     SOCKETS.with_borrow_mut(|sockets| sockets.push(Kept(own.into())));
 }
 
-/// Calls `take` with each new connection, and returns the port. Like a server, the port ends with the calling thread.
+/// Calls `take` with each new connection, and returns the port. Like a server, the port ends with
+/// the calling thread.
 pub fn accept(address: &str, mut take: impl FnMut(TcpStream) + Send + 'static) -> u16 {
     let listener = TcpListener::bind((address, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();

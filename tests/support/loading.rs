@@ -1,5 +1,5 @@
-//! A server that takes long to load its data. It restarts for that, because `DEBUG RELOAD` crashes Redis 7.2 and newer while a
-//! lock is held.
+//! A server that takes long to load its data. It restarts for that, because `DEBUG RELOAD` crashes
+//! Redis 7.2 and newer while a lock is held.
 
 use super::features::{Feature, has};
 use super::process::LONG;
@@ -10,7 +10,8 @@ const SLOWLY: [&str; 4] =
     ["--key-load-delay", "1000", "--loading-process-events-interval-bytes", "1024"];
 
 impl Server {
-    /// Saves the data, with enough further keys in database 1 for a slow loading of so many seconds.
+    /// Saves the data, with enough further keys in database 1 for a slow loading of so many
+    /// seconds.
     pub fn save_for_loading(&self, seconds: u32) {
         let pairs = (0..seconds * 1_000).map(|number| (format!("key:{number}"), "some value"));
         let mut commands = redis::pipe();
@@ -24,7 +25,8 @@ impl Server {
         let slowly: &[&str] = if has(Feature::SlowLoading) {
             &SLOWLY
         } else {
-            // An older server replays a log of sleeps instead, and answers its clients after every thousand.
+            // An older server replays a log of sleeps instead, and answers its clients after every
+            // thousand.
             let sleep = redis::cmd("DEBUG").arg("SLEEP").arg("0.00001").get_packed_command();
             std::fs::write(self.dir().join("appendonly.aof"), sleep.repeat(1_000_000)).unwrap();
             &["--appendonly", "yes"]

@@ -40,7 +40,8 @@ pub fn fenced_lock(client: &Client, name: &str) -> Lock {
     client.lock(name, options).unwrap()
 }
 
-/// Returns a lock without health checks. With the default options, the first one can come after 1.25 s.
+/// Returns a lock without health checks. With the default options, the first one can come after
+/// 1.25 s.
 pub fn unchecked_lock(client: &Client, name: &str) -> Lock {
     let mut options = LockOptions::new();
     options.health_check_interval(Duration::ZERO).unwrap();
@@ -89,7 +90,8 @@ pub fn problems(url: &str, name: Option<&str>) -> Vec<Finding> {
 
 /// Runs `acquire` in a thread, and returns when that thread sleeps and `is_counted` is true.
 ///
-/// A client counts a waiter before the waiter's thread has put it into the client's queue. So the count alone is too early.
+/// A client counts a waiter before the waiter's thread has put it into the client's queue. So the
+/// count alone is too early.
 pub fn spawn_waiter<'scope, T: Send + 'scope>(
     scope: &'scope Scope<'scope, '_>,
     is_counted: impl Fn() -> bool,
@@ -129,7 +131,8 @@ pub fn come_in_order(url: &str, locks: &[Lock]) {
     come_in_order_by(locks, || census(url, locks[0].name()).1, || {});
 }
 
-/// Does the same as [`come_in_order`], with another way to count the waiters. Each of them calls `work` while it holds.
+/// Does the same as [`come_in_order`], with another way to count the waiters. Each of them calls
+/// `work` while it holds.
 pub fn come_in_order_by(locks: &[Lock], waiting: impl Fn() -> usize, work: impl Fn() + Sync) {
     if !has(Feature::Resp3) {
         // The first join of a new client would be counted, but gives it no place.

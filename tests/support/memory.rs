@@ -11,7 +11,8 @@ use std::thread;
 
 use portalock::simulation::MemoryConnection;
 
-/// Starts a broker that accepts connections on the socket until the calling thread ends. Returns the name of the broker.
+/// Starts a broker that accepts connections on the socket until the calling thread ends. Returns
+/// the name of the broker.
 pub fn serve(socket: &Path) -> String {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let name = format!("server-{}", NUMBER.fetch_add(1, Ordering::Relaxed));

@@ -7,10 +7,11 @@ use std::ops::{Add, Sub};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The most members on a lock channel, the holder included: four waiters, and a few that were called
-/// because others were slow in a rush. The others are in the line.
+/// The most members on a lock channel, the holder included: four waiters, and a few that were
+/// called because others were slow in a rush. The others are in the line.
 const ON_CHANNEL: u64 = 12;
-/// Valkey 9 miscounts 8, 15 and 16 seats, and a wrong count stops no call. So a rush that reaches 8 seats can go on beyond 16.
+/// Valkey 9 miscounts 8, 15 and 16 seats, and a wrong count stops no call. So a rush that reaches 8
+/// seats can go on beyond 16.
 const ON_CHANNEL_WITH_WRONG_COUNTS: u64 = 24;
 /// A time limit that is longer than many acquires need to form a queue.
 const LONG: Duration = Duration::from_secs(60);
@@ -184,8 +185,8 @@ impl Meter {
     }
 
     /// Waits until `members` members and waiters are there, the holder included, and all but a few
-    /// are in the line. A waiter that goes from the line to the lock channel counts twice for a moment, so two looks
-    /// have to agree.
+    /// are in the line. A waiter that goes from the line to the lock channel counts twice for a
+    /// moment, so two looks have to agree.
     pub fn settle(&mut self, name: &str, members: usize) {
         let end = Instant::now() + LONG;
         let mut agreeing = 0;

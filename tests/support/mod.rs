@@ -49,7 +49,8 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-/// Tells other threads to end, also if the test fails. Without this a scope would wait for them forever.
+/// Tells other threads to end, also if the test fails. Without this a scope would wait for them
+/// forever.
 pub struct SetAtEnd<'a>(pub &'a std::sync::atomic::AtomicBool);
 
 impl Drop for SetAtEnd<'_> {
@@ -226,8 +227,8 @@ impl Server {
         format!("unix://{}{}", self.socket().display(), wanted_protocol())
     }
 
-    /// Like [`url`](Self::url), but it asks for RESP2 if the client would fall back to it. That fallback repeats the first join,
-    /// and can cost a warning and fencing tokens.
+    /// Like [`url`](Self::url), but it asks for RESP2 if the client would fall back to it. That
+    /// fallback repeats the first join, and can cost a warning and fencing tokens.
     pub fn url_without_fallback(&self) -> String {
         if self.in_memory.is_some() || features::has(features::Feature::Resp3) {
             return self.url();
@@ -312,8 +313,9 @@ impl Server {
         there + in_line
     }
 
-    /// Waits until so many writers have their place behind a holder that has found the lock free. A newcomer is a
-    /// member before it has a seat or a ticket, and until then a later one can overtake it.
+    /// Waits until so many writers have their place behind a holder that has found the lock free. A
+    /// newcomer is a member before it has a seat or a ticket, and until then a later one can
+    /// overtake it.
     pub fn await_waiters(&self, channel: &str, waiters: u64) {
         let mut meter = meter::Meter::new(self.connection());
         let seats = portalock::protocol::Names::new(channel).unwrap().seats().to_string();
@@ -324,11 +326,13 @@ impl Server {
         assert!(wait_until(process::LONG, have_places), "waiter {waiters} has no place");
     }
 
-    /// Waits until the waiters that have joined have asked the other members, and have read the answers. Each member has to
-    /// be able to answer. The server's counts cannot show this, since a waiter has its place before it knows who is ahead.
+    /// Waits until the waiters that have joined have asked the other members, and have read the
+    /// answers. Each member has to be able to answer. The server's counts cannot show this, since a
+    /// waiter has its place before it knows who is ahead.
     pub fn await_answers(&self, channel: &str) {
-        // A member reads its messages in order, so its answer to an observer shows that it has dealt with all earlier ones. Each
-        // question thus proves one more step: the waiter's ping, the pongs, the waiter's last count, and the reply to that.
+        // A member reads its messages in order, so its answer to an observer shows that it has
+        // dealt with all earlier ones. Each question thus proves one more step: the waiter's ping,
+        // the pongs, the waiter's last count, and the reply to that.
         let observer = locks::client(&self.url());
         for _ in 0..4 {
             observer.holders(channel, process::LONG).unwrap();
@@ -338,7 +342,8 @@ impl Server {
     /// Returns the lines of `CLIENT LIST`.
     pub fn clients(&self) -> Vec<String> {
         let list: String = self.run(&["CLIENT", "LIST"]);
-        // With I/O threads, the connection of an earlier `run` can still be listed after its close. So only the newest counts.
+        // With I/O threads, the connection of an earlier `run` can still be listed after its close.
+        // So only the newest counts.
         let is_own =
             |line: &str| field(line, "lib-name") == "redis-rs" && field(line, "name").is_empty();
         let newest = list.lines().rfind(|line| is_own(line));
@@ -483,8 +488,9 @@ pub fn signal(pid: i32, signal: i32) {
     unsafe { libc::kill(pid, signal) };
 }
 
-/// Reports that this test, or a part of it, cannot run here. The test harness has no such result, so `./dev` reads it from
-/// the file `PORTALOCK_SKIPS`, and does not count the test as passed. Call it on the test's own thread, which has its name.
+/// Reports that this test, or a part of it, cannot run here. The test harness has no such result,
+/// so `./dev` reads it from the file `PORTALOCK_SKIPS`, and does not count the test as passed. Call
+/// it on the test's own thread, which has its name.
 pub fn skip(why: &str) {
     let thread = std::thread::current();
     let test = thread.name().expect("only the thread of a test can skip it");
@@ -497,7 +503,8 @@ pub fn skip(why: &str) {
     }
 }
 
-/// Returns a port for a new server. Another process may take it, so a client that must find nobody uses [`nowhere`].
+/// Returns a port for a new server. Another process may take it, so a client that must find nobody
+/// uses [`nowhere`].
 pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }

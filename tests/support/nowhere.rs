@@ -1,4 +1,5 @@
-//! Addresses without a server. A test must not guess one: a server of the user or of another test may be there.
+//! Addresses without a server. A test must not guess one: a server of the user or of another test
+//! may be there.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 
@@ -6,11 +7,13 @@ use socket2::{Domain, Socket, Type};
 
 use super::listener::end_with_thread;
 
-/// A host that does not exist. Its first label is too long for DNS, so no name server is asked, and none can make up an address.
+/// A host that does not exist. Its first label is too long for DNS, so no name server is asked, and
+/// none can make up an address.
 pub const UNKNOWN_HOST: &str =
     "a-label-of-more-than-sixty-three-bytes-does-not-fit-into-a-question.invalid";
 
-/// Returns a port that refuses connections, with IPv4 and IPv6. Nobody can listen on it until the calling thread ends.
+/// Returns a port that refuses connections, with IPv4 and IPv6. Nobody can listen on it until the
+/// calling thread ends.
 pub fn closed_port() -> u16 {
     let bind = |address: SocketAddr| {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;

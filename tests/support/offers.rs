@@ -12,7 +12,8 @@ const LONG: Duration = Duration::from_secs(30);
 pub const NAME: &str = "jobs";
 const PERMITS: u32 = 8;
 
-/// Returns the holder of all permits, and a waiter for each, in the order of their tickets. `home` is the master of the name.
+/// Returns the holder of all permits, and a waiter for each, in the order of their tickets. `home`
+/// is the master of the name.
 pub fn full_queue(url: &str, home: &Server) -> (Lock, Vec<Lock>) {
     let mut options = LockOptions::new();
     options.session_timeout(LONG).unwrap();

@@ -50,8 +50,9 @@ pub fn succeed(what: &str, command: &mut Command, limit: Duration) -> String {
     said
 }
 
-/// Runs the body of a test in a process of its own. Plain cargo runs all tests in one process, so a test needs this if it
-/// counts threads, descriptors or log lines, or stalls a thread that all clients share. Call it on the test's own thread.
+/// Runs the body of a test in a process of its own. Plain cargo runs all tests in one process, so a
+/// test needs this if it counts threads, descriptors or log lines, or stalls a thread that all
+/// clients share. Call it on the test's own thread.
 pub fn alone(body: impl FnOnce()) {
     const IS_ALONE: &str = "PORTALOCK_ALONE";
     if std::env::var_os(IS_ALONE).is_some() {
@@ -97,7 +98,8 @@ impl Running {
         self.text("out")
     }
 
-    /// Its standard error, without the warning that every client gives on a server that garbles RESP3 by default.
+    /// Its standard error, without the warning that every client gives on a server that garbles
+    /// RESP3 by default.
     pub fn err(&self) -> String {
         let is_usual = |line: &str| line.contains("garbles RESP3") && !has(Feature::Resp3);
         self.text("err").split_inclusive('\n').filter(|line| !is_usual(line)).collect()

@@ -24,7 +24,8 @@ pub fn library() -> PathBuf {
     path
 }
 
-/// Removes the variables that cargo sets for a test. With them, cargo would compile dependencies again.
+/// Removes the variables that cargo sets for a test. With them, cargo would compile dependencies
+/// again.
 pub fn remove_test_variables(command: &mut Command) {
     let of_test = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
     for (name, value) in std::env::vars_os() {
@@ -43,7 +44,8 @@ pub fn ruby(script: &str) -> Command {
     let mut command = Command::new("ruby");
     command.arg("-w").arg("-I").arg(root().join("bindings/ruby/lib")).arg(root().join(script));
     command.env("PORTALOCK_LIBRARY", library());
-    // Without this, the gem's default client would use the user's server: that of `REDIS_URL`, or port 6379.
+    // Without this, the gem's default client would use the user's server: that of `REDIS_URL`, or
+    // port 6379.
     command.env("PORTALOCK_URL", "unix:///nonexistent/redis.sock");
     command
 }
@@ -63,7 +65,8 @@ pub struct Recipe<'a> {
 }
 
 impl Recipe<'_> {
-    /// Some warnings of gcc need an optimised build. For clang it takes half as much time again, and warns of nothing more.
+    /// Some warnings of gcc need an optimised build. For clang it takes half as much time again,
+    /// and warns of nothing more.
     fn optimisation(&self) -> &'static str {
         if self.compiler.starts_with("clang") { "-O0" } else { "-O1" }
     }
@@ -80,7 +83,8 @@ impl Recipe<'_> {
         command
     }
 
-    /// Compiles a source file, unless another test has done so. The name of the object stands for all that decides its content.
+    /// Compiles a source file, unless another test has done so. The name of the object stands for
+    /// all that decides its content.
     fn object(&self, source: &str) -> PathBuf {
         let (source, include) = (root().join(source), root().join("include"));
         let mut command = self.command("PORTALOCK_CFLAGS");

@@ -1,4 +1,5 @@
-//! A proxy between clients and their server. It can delay, change, hold back or lose their data, and cut their connections.
+//! A proxy between clients and their server. It can delay, change, hold back or lose their data,
+//! and cut their connections.
 #![allow(dead_code)]
 
 use std::borrow::Cow;
@@ -60,7 +61,8 @@ impl Piece<'_> {
     }
 }
 
-/// Like a server, a proxy takes connections until the thread that has made it ends, also after a drop.
+/// Like a server, a proxy takes connections until the thread that has made it ends, also after a
+/// drop.
 pub struct Proxy {
     port: u16,
     path: Arc<Path>,
@@ -83,8 +85,9 @@ impl Proxy {
         Self::start(move || port, Some(delay), |_| {})
     }
 
-    /// Calls `edit` with each piece, which goes on when the call returns. Each direction of each connection has its own
-    /// clone of `edit`, and so its own copy of the variables that `edit` has captured.
+    /// Calls `edit` with each piece, which goes on when the call returns. Each direction of each
+    /// connection has its own clone of `edit`, and so its own copy of the variables that `edit` has
+    /// captured.
     pub fn editing(port: u16, edit: impl FnMut(&mut Piece) + Clone + Send + 'static) -> Self {
         Self::start(move || port, None, edit)
     }
@@ -171,8 +174,9 @@ impl Proxy {
         }
     }
 
-    /// Closes the server's end of all connections. The client's end follows when the proxy has read that end, as after a close by
-    /// the server. So the server can grant a lock again before its holder knows of the loss.
+    /// Closes the server's end of all connections. The client's end follows when the proxy has read
+    /// that end, as after a close by the server. So the server can grant a lock again before its
+    /// holder knows of the loss.
     pub fn cut_server_ends_first(&self) {
         for ends in self.open_connections() {
             let _ = ends.server.shutdown(Shutdown::Both);
@@ -249,7 +253,8 @@ impl Flow {
             Direction::ToServer => (&self.ends.client, &self.ends.server),
             Direction::ToClient => (&self.ends.server, &self.ends.client),
         };
-        // A first pipeline with its script stays in one piece, which the server executes before it replies.
+        // A first pipeline with its script stays in one piece, which the server executes before it
+        // replies.
         let mut buffer = [0; 16_384];
         let reads = std::iter::from_fn(move || match from.read(&mut buffer) {
             Ok(count @ 1..) => Some(buffer[..count].to_vec()),
@@ -290,7 +295,8 @@ impl Flow {
             let mut piece = Piece { is_last: bytes.is_empty(), bytes, direction, connection, to };
             edit(&mut piece);
             if self.lets_pass(piece.is_last) {
-                // The other direction reports a closed receiver. An end here would get through a silence of that direction.
+                // The other direction reports a closed receiver. An end here would get through a
+                // silence of that direction.
                 let _ = to.write_all(&piece.bytes);
             }
             if piece.is_last {

@@ -41,8 +41,8 @@ pub fn await_leader(watch: &LeaderWatch, label: &str) {
     assert_eq!(leader.unwrap().label.as_deref(), Some(label));
 }
 
-/// Candidates, permits, a set and their observers go on at the new master. `fail_over` moves all names that begin with
-/// `stem`, and the former master stays up.
+/// Candidates, permits, a set and their observers go on at the new master. `fail_over` moves all
+/// names that begin with `stem`, and the former master stays up.
 pub fn check_failover(url: &str, stem: &str, fail_over: impl FnOnce()) {
     let (own, operator, name) = (client(url), client(url), |end: &str| format!("{stem}{end}"));
     let (_election, terms) = candidate(&own, &name("boss"), "only");

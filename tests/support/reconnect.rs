@@ -35,12 +35,14 @@ pub fn settled() -> Server {
     server
 }
 
-/// Notes at a server that it has been the master for long. So a test need not wait for its first grant.
+/// Notes at a server that it has been the master for long. So a test need not wait for its first
+/// grant.
 pub fn settle(server: &Server) {
     settle_in(server, "portalock-master");
 }
 
-/// Does the same for the first masters of a cluster. The key in its last slot is one of those that count.
+/// Does the same for the first masters of a cluster. The key in its last slot is one of those that
+/// count.
 pub fn settle_cluster(cluster: &Cluster) {
     for (node, end) in cluster.nodes.iter().zip(&SLOTS[1..]) {
         settle_in(node, &Names::master_key(Some(end - 1)));

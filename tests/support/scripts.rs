@@ -14,7 +14,8 @@ pub fn statistic(server: &Server, command: &str, field: &str) -> u64 {
     value.map_or(0, |value| value.parse().unwrap())
 }
 
-/// Lets a crowd share a lock or a semaphore, while `master` forgets the scripts and then forbids their hashes.
+/// Lets a crowd share a lock or a semaphore, while `master` forgets the scripts and then forbids
+/// their hashes.
 pub fn crowds_outlast_refused_hashes(url: &str, master: &Server, name: &str) {
     for (is_shared, permits) in [(false, 1), (true, 1), (true, 2)] {
         let locks = Vec::from_iter((0..10).map(|_| {

@@ -198,8 +198,8 @@ impl Estate {
         Self::build(settings, lines, "127.0.0.1", None, 1)
     }
 
-    /// Starts three servers and three sentinels with the values of a chart, and with Redis's default delay before a full
-    /// synchronisation. A failover promotes the first replica.
+    /// Starts three servers and three sentinels with the values of a chart, and with Redis's
+    /// default delay before a full synchronisation. A failover promotes the first replica.
     pub fn of_chart(chart: &Chart) -> Self {
         let lines =
             chart.sentinels.map(|(name, value)| format!("sentinel {name} {MASTER} {value}\n"));
@@ -215,8 +215,8 @@ impl Estate {
         estate
     }
 
-    /// Writes to the first master until the result is dropped. In a planned failover, the other replica then gets ahead of the
-    /// promoted one, and needs a full synchronisation.
+    /// Writes to the first master until the result is dropped. In a planned failover, the other
+    /// replica then gets ahead of the promoted one, and needs a full synchronisation.
     pub fn start_application(&self) -> Sender<()> {
         let (running, stopped) = channel();
         let mut connection = self.servers[0].connection();
@@ -277,8 +277,8 @@ impl Estate {
         Self { servers, sentinels: sentinels.collect(), scheme, host }.ready()
     }
 
-    /// Does the same as [`start`](Self::start), with the master and the first sentinel at the near end of a cable, and
-    /// all others at the far end.
+    /// Does the same as [`start`](Self::start), with the master and the first sentinel at the near
+    /// end of a cable, and all others at the far end.
     pub fn apart(cable: &Cable) -> Self {
         let near = (Cable::near_address(), cable.at_near());
         let far = (Cable::far_address(), cable.at_far());
@@ -304,7 +304,8 @@ impl Estate {
         self
     }
 
-    /// Lets the last sentinel begin each failover. Sentinels that begin together split the vote, and then wait for seconds.
+    /// Lets the last sentinel begin each failover. Sentinels that begin together split the vote,
+    /// and then wait for seconds.
     pub fn with_one_candidate(self) -> Self {
         for (sentinel, (down_after, quorum)) in
             self.sentinels.iter().zip([("2000", "2"), ("2000", "2"), ("1000", "1")])
@@ -376,7 +377,8 @@ pub fn accepts_writes(server: &Server) -> bool {
     redis::cmd("INCR").arg("probes").exec(&mut server.connection()).is_ok()
 }
 
-/// Returns the first parameter with this name in a piece of advice, as it goes into a URL: `NAME=NUMBER`.
+/// Returns the first parameter with this name in a piece of advice, as it goes into a URL:
+/// `NAME=NUMBER`.
 pub fn advised<'a>(advice: &'a str, name: &str) -> &'a str {
     let mut words = advice.split([' ', ',', ';', ':', '\n']);
     words.find(|word| word.starts_with(&format!("{name}="))).expect(advice)

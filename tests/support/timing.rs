@@ -1,12 +1,14 @@
 //! Times and rates that hold only on a quiet machine.
 //!
-//! A busy machine can delay any step of a test. So an ordinary run only checks that nothing hangs, and `./dev soak times`
-//! judges the exact figures, by setting `PORTALOCK_EXACT_TIMES`. A check of exclusion never goes through this module. Neither
-//! does a lower bound on a time, which no delay can break.
+//! A busy machine can delay any step of a test. So an ordinary run only checks that nothing hangs,
+//! and `./dev soak times` judges the exact figures, by setting `PORTALOCK_EXACT_TIMES`. A check of
+//! exclusion never goes through this module. Neither does a lower bound on a time, which no delay
+//! can break.
 
 use std::time::Duration;
 
-/// More than a busy machine adds to a step, and less than the `LONG` timeouts that a step must not run into.
+/// More than a busy machine adds to a step, and less than the `LONG` timeouts that a step must not
+/// run into.
 const DELAY: Duration = Duration::from_secs(10);
 
 /// Whether this run judges exact times and rates.

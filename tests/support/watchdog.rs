@@ -1,4 +1,5 @@
-//! Ends a test that has failed and does not return. A scope waits for its threads, and these may wait for a lock forever.
+//! Ends a test that has failed and does not return. A scope waits for its threads, and these may
+//! wait for a lock forever.
 
 use std::cell::OnceCell;
 use std::io::Write;

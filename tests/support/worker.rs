@@ -40,13 +40,15 @@ impl Worker {
     }
 
     /// Starts a worker with these options for its lock and client: `health_ms=`, `unavailable_ms=`,
-    /// `session_ms=`, `connect_ms=`, `fencing=`, `fencing_clock=`, `reconnect=` and `shared=`, each with a number.
+    /// `session_ms=`, `connect_ms=`, `fencing=`, `fencing_clock=`, `reconnect=` and `shared=`, each
+    /// with a number.
     pub fn spawn_with(url: &str, name: &str, options: &[&str]) -> Self {
         Self::spawn_program(&mut Self::command(url, name, options))
     }
 
     /// Returns the answer of a new worker to one order, which has to end by itself. This needs no
-    /// `fork`: many forks in a row hold the allocator's locks, and all threads of the test stand still.
+    /// `fork`: many forks in a row hold the allocator's locks, and all threads of the test stand
+    /// still.
     pub fn ask_new(url: &str, name: &str, options: &[&str], order: &str) -> String {
         let mut worker = Self::start(&mut Self::command(url, name, options));
         worker.tell(order);
@@ -115,8 +117,10 @@ impl Worker {
     ///
     /// * `x [ms]`, `s [ms]`, `try`, `r`: acquire as a writer or as a reader, try once, release. `q`
     ///   ends the process.
-    /// * `holders MS`, `reap MS`, `clock`, `id`, `token`, `why`, `held`, `since loss`: report something.
-    /// * `release`, `verify`, `flush`: call these functions. `switch NAME` goes on with another lock of the client.
+    /// * `holders MS`, `reap MS`, `clock`, `id`, `token`, `why`, `held`, `since loss`: report
+    ///   something.
+    /// * `release`, `verify`, `flush`: call these functions. `switch NAME` goes on with another
+    ///   lock of the client.
     /// * `warnings WORD` counts the warnings in the log that have this word.
     /// * `sections COUNT DIR`, `turn WORD FILE`, `woken release|wait|check|held`: see the functions
     ///   below.
@@ -386,8 +390,8 @@ fn sections(lock: &Lock, count: usize, dir: &Path) -> String {
     "done".to_owned()
 }
 
-/// Says "working", and works until the process has been stopped for a while. Then it does `what` at once, before
-/// another thread of the process can use the connection.
+/// Says "working", and works until the process has been stopped for a while. Then it does `what` at
+/// once, before another thread of the process can use the connection.
 fn woken(lock: &Lock, what: &str) -> String {
     let (mut last, mut now) = (Instant::now(), Instant::now());
     println!("{MARK}working");

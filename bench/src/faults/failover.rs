@@ -8,7 +8,8 @@ use super::{Event, Outcome, START, time_of};
 use crate::process::{Server, Worker, free_port};
 use crate::work::now;
 
-/// How long a trial goes on after the kill, in nanoseconds. It is longer than a failover and the pause of the new master.
+/// How long a trial goes on after the kill, in nanoseconds. It is longer than a failover and the
+/// pause of the new master.
 const WATCH: u64 = 150_000_000_000;
 const SLOTS: usize = 16_384;
 

@@ -22,7 +22,8 @@ const SOCKET_TIMEOUT: Duration = Duration::from_millis(400);
 static GRANTED: OnceLock<u64> = OnceLock::new();
 static TOLD: OnceLock<u64> = OnceLock::new();
 
-/// Answers each line on the standard input with `[time of the grant, time of the loss]`. Each may be null.
+/// Answers each line on the standard input with `[time of the grant, time of the loss]`. Each may
+/// be null.
 pub fn run(who: &str, url: &str) {
     std::thread::spawn(|| {
         for _ in std::io::stdin().lines().map_while(Result::ok) {
@@ -60,8 +61,8 @@ fn hold_key(url: &str) {
         sleep(RETRY);
     }
     GRANTED.get_or_init(now);
-    // A thread of its own tells the holder, even while a renewal waits for its answer. As with the callback of portalock, a
-    // stopped process is told only when it runs again.
+    // A thread of its own tells the holder, even while a renewal waits for its answer. As with the
+    // callback of portalock, a stopped process is told only when it runs again.
     let (renewals, heard) = channel::<Instant>();
     let mut renewed = Instant::now();
     std::thread::spawn(move || {

@@ -166,7 +166,8 @@ fn closed_loop(url: &str, usage: Usage, clients: usize, count: usize) -> Grants 
     grants
 }
 
-/// Does the same with a process for each client. Returns the grants until the first one has finished.
+/// Does the same with a process for each client. Returns the grants until the first one has
+/// finished.
 fn processes(who: &str, url: &str, clients: usize) -> Grants {
     const EACH: usize = 12;
     let start = |_| Worker::start(who, "contend", url, who, EACH, 0);

@@ -35,9 +35,9 @@ const HEADLINES: [(&str, &str); 4] = [
     ("redis-py", "hand-over-redis-py"),
 ];
 
-/// Returns the times from `count` releases to the next grants. Each release comes at a random moment
-/// of its part of `spread`. Its process asks again only when the other one holds, because a lock
-/// without a queue would else go back to it.
+/// Returns the times from `count` releases to the next grants. Each release comes at a random
+/// moment of its part of `spread`. Its process asks again only when the other one holds, because a
+/// lock without a queue would else go back to it.
 fn gaps(
     [holder, waiter]: &mut [Worker; 2],
     spread: Duration,
@@ -62,8 +62,8 @@ fn gaps(
 
 impl Bench {
     pub fn hand_overs(&mut self) {
-        // The server has one processor, and the clients the other. Otherwise some messages would have to wake a processor
-        // and some would not.
+        // The server has one processor, and the clients the other. Otherwise some messages would
+        // have to wake a processor and some would not.
         let pinned = on_core(0, || Self::new(self.quick));
         let (mut pings, gaps) = on_core(1, || pinned.pings_and_gaps());
         let ping = quantile(&mut pings, 0.5);
@@ -91,7 +91,8 @@ impl Bench {
         self.report.chart = Some(chart::draw(&locks).unwrap());
     }
 
-    /// Returns the time from a SIGKILL to the next grant, for each lock. A quick run does not wait for leases.
+    /// Returns the time from a SIGKILL to the next grant, for each lock. A quick run does not wait
+    /// for leases.
     fn crashes(&mut self) -> Vec<f64> {
         let mut ours: Vec<_> = (0..self.pick(50, 3))
             .map(|i| self.take_over(OURS, libc::SIGKILL, i, BRIEFLY))
@@ -157,7 +158,8 @@ impl Bench {
         let _: u64 = holder.json();
         let mut next = self.contenders(who, &name, 1, 1, 1000).remove(0);
         next.go();
-        // The waiter counts the members at intervals. With a fixed pause, each signal would meet the same phase.
+        // The waiter counts the members at intervals. With a fixed pause, each signal would meet
+        // the same phase.
         sleep(waited + Duration::from_millis(i as u64));
         let begin = now();
         holder.signal(signal);

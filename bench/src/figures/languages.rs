@@ -6,13 +6,14 @@ use crate::work::now;
 const ADDED: &str = "added to a pair";
 
 impl Bench {
-    /// All run on the processor of the server. Then the time that they need does not depend on how fast another
-    /// processor wakes.
+    /// All run on the processor of the server. Then the time that they need does not depend on how
+    /// fast another processor wakes.
     pub fn languages(&mut self) {
         let all = ["C", "Go", "Ruby", RUBY_BLOCK];
         let mut samples = self.pairs_on_one_core(&all);
         self.report.table("language");
-        // The page has the time of a pair in the section `pairs`, where two processors share the work.
+        // The page has the time of a pair in the section `pairs`, where two processors share the
+        // work.
         self.report.details(&["C", "pair", "p99"]);
         let [c, go, ruby, block] =
             all.map(|who| self.times(who, "pair", &mut samples.get_mut(who).unwrap().pairs)[0]);

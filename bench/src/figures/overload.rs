@@ -1,4 +1,5 @@
-//! One lock that gets more requests than it can serve. They arrive at random, however many wait already, and each has a timeout.
+//! One lock that gets more requests than it can serve. They arrive at random, however many wait
+//! already, and each has a timeout.
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
@@ -100,8 +101,9 @@ impl Pool {
         self.unused.lock().unwrap().push(connection);
     }
 
-    /// Returns the connection that has set the key, or `None` at the timeout. The holder keeps that connection, because its
-    /// release would otherwise wait for a new one whenever the others use them all.
+    /// Returns the connection that has set the key, or `None` at the timeout. The holder keeps that
+    /// connection, because its release would otherwise wait for a new one whenever the others use
+    /// them all.
     fn acquire(&self, name: &str, dice: &mut Dice) -> Option<Connection> {
         let end = Instant::now() + DEADLINE;
         let mut set = redis::cmd("SET");
@@ -112,7 +114,8 @@ impl Pool {
                 return Some(connection);
             }
             self.put_back(connection);
-            // Hundreds of requests wait. With short pauses, their commands would use up the processors.
+            // Hundreds of requests wait. With short pauses, their commands would use up the
+            // processors.
             let pause = Duration::from_millis(dice.between(25, 225));
             sleep(pause.min(end.saturating_duration_since(Instant::now())));
         }
@@ -153,7 +156,8 @@ impl Bench {
         }
     }
 
-    /// Starts `rate` requests a second on average, each in a thread of its own. Returns when the last one has ended.
+    /// Starts `rate` requests a second on average, each in a thread of its own. Returns when the
+    /// last one has ended.
     fn flood(&self, locker: &Locker, name: &str, rate: f64) -> Outcome {
         // The first requests find a short queue, so their grants would hide a collapse.
         let warm_up = self.pick(4 * DEADLINE, Duration::ZERO);

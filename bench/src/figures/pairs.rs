@@ -25,7 +25,8 @@ fn with_reconnect(locks: impl IntoIterator<Item = &'static str>) -> Vec<&'static
 
 type ByLock = BTreeMap<&'static str, Samples>;
 
-/// Measures `count` pairs of each lock in each round. The locks take turns, because the speed of a machine drifts.
+/// Measures `count` pairs of each lock in each round. The locks take turns, because the speed of a
+/// machine drifts.
 fn in_turns(server: &Server, locks: &[&'static str], rounds: usize, count: usize) -> ByLock {
     let mut all = ByLock::new();
     if locks.contains(&RECONNECT) {
@@ -87,7 +88,8 @@ impl Bench {
         self.report.target(&target, met);
     }
 
-    /// Server and client share a processor. So their times add up, and no other processor hides a part of them.
+    /// Server and client share a processor. So their times add up, and no other processor hides a
+    /// part of them.
     pub fn pairs_on_one_core(&self, locks: &[&'static str]) -> ByLock {
         let (rounds, count) = self.pick((15, 1000), (1, 50));
         on_core(0, || in_turns(&Server::start(), locks, rounds, count))

@@ -1,4 +1,5 @@
-//! Threads that work as those of a service do: they think, take a lock or a permit with a new object, work, and release.
+//! Threads that work as those of a service do: they think, take a lock or a permit with a new
+//! object, work, and release.
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

@@ -112,8 +112,9 @@ impl Bench {
         self.report.headlines.extend(rates.map(|(name, rate)| (name, format!("{rate:.0}"))));
     }
 
-    /// Lets threads acquire and release, each time with a new lock object. If the lock `is_busy`, all want the same one, each
-    /// has its own client, and only a change of the holder counts. Returns the rate, and the commands for each.
+    /// Lets threads acquire and release, each time with a new lock object. If the lock `is_busy`,
+    /// all want the same one, each has its own client, and only a change of the holder counts.
+    /// Returns the rate, and the commands for each.
     fn row_of_work(&mut self, row: &str, kind: Kind, threads: usize, is_busy: bool) -> (f64, f64) {
         let (is_over, done, holder) =
             (AtomicBool::new(false), AtomicU64::new(0), AtomicUsize::new(usize::MAX));

@@ -1,5 +1,6 @@
-//! Calls the C functions for options, clients, locks, errors and statistics with any arguments in any order: values,
-//! strings, null pointers, freed handles, and handles of another type. There is no server.
+//! Calls the C functions for options, clients, locks, errors and statistics with any arguments in
+//! any order: values, strings, null pointers, freed handles, and handles of another type. There is
+//! no server.
 
 mod handles;
 mod values;

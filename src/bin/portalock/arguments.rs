@@ -1,4 +1,5 @@
-//! The command line. The build script reads this file too, and makes completions and manual pages from it.
+//! The command line. The build script reads this file too, and makes completions and manual pages
+//! from it.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -11,8 +12,8 @@ use crate::pages;
 
 /// Distributed locks held by a live Redis subscription
 ///
-/// Runs commands under a lock that many hosts share, and shows who holds a lock. A lock is free as soon as the
-/// process that holds it exits.
+/// Runs commands under a lock that many hosts share, and shows who holds a lock. A lock is free as
+/// soon as the process that holds it exits.
 ///
 /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
 #[derive(Debug, Parser)]
@@ -31,17 +32,18 @@ pub struct Arguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Server")]
 pub struct Server {
-    /// The server: redis[s]://[USER[:PASSWORD]@]HOST[:PORT][/DB], unix:///PATH[?db=N&user=USER&pass=PASSWORD],
-    /// redis[s]-sentinel://HOST[:PORT][,...]/MASTER or redis[s]-cluster://HOST[:PORT][,...]
+    /// The server: redis[s]://[USER[:PASSWORD]@]HOST[:PORT][/DB],
+    /// unix:///PATH[?db=N&user=USER&pass=PASSWORD], redis[s]-sentinel://HOST[:PORT][,...]/MASTER or
+    /// redis[s]-cluster://HOST[:PORT][,...]
     ///
-    /// Every user on this host can see the URL in the process list. If it has a password, put the URL in a file
-    /// (--url-file) or in PORTALOCK_URL.
+    /// Every user on this host can see the URL in the process list. If it has a password, put the
+    /// URL in a file (--url-file) or in PORTALOCK_URL.
     #[arg(long, global = true, value_name = "URL", value_hint = ValueHint::Url)]
     pub url: Option<String>,
     /// Read the server's URL from the first line of this file; - is standard input
     ///
-    /// If the user or the password in the file changes, portalock logs in again and keeps its lock. Other
-    /// changes need a restart.
+    /// If the user or the password in the file changes, portalock logs in again and keeps its lock.
+    /// Other changes need a restart.
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(conflicts_with = "url")]
     pub url_file: Option<PathBuf>,
@@ -81,76 +83,85 @@ pub struct Tls {
 pub enum Command {
     /// Run a command under a lock
     ///
-    /// Waits for the lock, runs the command, and releases the lock when the command exits. By default no other
-    /// client holds the lock meanwhile, on any host. The short options match flock(1).
+    /// Waits for the lock, runs the command, and releases the lock when the command exits. By
+    /// default no other client holds the lock meanwhile, on any host. The short options match
+    /// flock(1).
     ///
     /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
     #[command(after_long_help = pages::RUN.text())]
     Run(Box<Run>),
     /// Show who holds a lock and who waits for it
     ///
-    /// Lists the holders of each lock, then its waiters in queue order. Each client describes itself, and
-    /// its times come from its own clock. This command does not join the queue. It also shows the pause in which a new
-    /// server grants no lock with --reconnect, once a client has tried to acquire it.
+    /// Lists the holders of each lock, then its waiters in queue order. Each client describes
+    /// itself, and its times come from its own clock. This command does not join the queue. It also
+    /// shows the pause in which a new server grants no lock with --reconnect, once a client has
+    /// tried to acquire it.
     #[command(after_long_help = pages::HOLDERS.text())]
     Holders(Holders),
     /// Show all locks that are in use
     ///
-    /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a cluster, across all
-    /// masters. It sends nothing to other programs' channels. The table also shows locks in a new master's pause.
+    /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a
+    /// cluster, across all masters. It sends nothing to other programs' channels. The table also
+    /// shows locks in a new master's pause.
     #[command(after_long_help = pages::LIST.text())]
     List(List),
     /// Show who leads an election
     ///
-    /// Prints the label, the host and the process of the leader, which is the holder of the lock. Any number of
-    /// clients can watch: together they ask the leader as often as one does.
+    /// Prints the label, the host and the process of the leader, which is the holder of the lock.
+    /// Any number of clients can watch: together they ask the leader as often as one does.
     #[command(after_long_help = pages::LEADER.text())]
     Leader(Leader),
     /// Wait until a lock is free, without taking it
     ///
-    /// Checks at least once a second, until no client holds the lock or waits for it. Another client may have the
-    /// lock by the time this command exits. To hold the lock, use `portalock run`.
+    /// Checks at least once a second, until no client holds the lock or waits for it. Another
+    /// client may have the lock by the time this command exits. To hold the lock, use
+    /// `portalock run`.
     #[command(after_long_help = pages::WAIT.text())]
     Wait(Wait),
     /// Disconnect holders and waiters that do not answer
     ///
-    /// Asks the holders and waiters of the lock for a sign of life, and disconnects each one that does not answer. Its
-    /// process has stalled, or its host has vanished and the server has not noticed. Waiters do this by themselves, so
-    /// this is for locks that have no waiters, and for programs whose user may not run CLIENT KILL.
+    /// Asks the holders and waiters of the lock for a sign of life, and disconnects each one that
+    /// does not answer. Its process has stalled, or its host has vanished and the server has not
+    /// noticed. Waiters do this by themselves, so this is for locks that have no waiters, and for
+    /// programs whose user may not run CLIENT KILL.
     ///
-    /// It first waits out a silent client's session timeout and grace, so that the client has stopped working.
+    /// It first waits out a silent client's session timeout and grace, so that the client has
+    /// stopped working.
     #[command(after_long_help = pages::REAP.text())]
     Reap(Reap),
     /// Take a lock from a job that hangs
     ///
-    /// Tells each holder that it has lost the lock. The holder gets its grace before the next grant, and keeps
-    /// its other locks. A holder that does not answer is disconnected. The user needs permission to run CLIENT KILL.
+    /// Tells each holder that it has lost the lock. The holder gets its grace before the next
+    /// grant, and keeps its other locks. A holder that does not answer is disconnected. The user
+    /// needs permission to run CLIENT KILL.
     ///
-    /// It also ends a stored pause: the longer wait on a new server that a client has asked for, because it knows of a
-    /// holder with a longer session timeout or grace. That holder may still be running, so make sure it has exited.
-    /// A new server's ordinary pause is not affected.
+    /// It also ends a stored pause: the longer wait on a new server that a client has asked for,
+    /// because it knows of a holder with a longer session timeout or grace. That holder may still
+    /// be running, so make sure it has exited. A new server's ordinary pause is not affected.
     #[command(after_long_help = pages::EVICT.text())]
     Evict(Evict),
     /// Check a server for problems that endanger locks
     ///
-    /// Checks the kind of server, its settings, the user's permissions, and the round-trip time. For each
-    /// problem it says why it matters, and how to fix it. It also takes and releases a trial lock with an unused
-    /// name. It changes no keys or settings.
+    /// Checks the kind of server, its settings, the user's permissions, and the round-trip time.
+    /// For each problem it says why it matters, and how to fix it. It also takes and releases a
+    /// trial lock with an unused name. It changes no keys or settings.
     #[command(after_long_help = pages::DOCTOR.text())]
     Doctor(Doctor),
 }
 
-/// The arguments of `portalock run`. The help keeps the order of the fields, so the everyday options come first.
+/// The arguments of `portalock run`. The help keeps the order of the fields, so the everyday
+/// options come first.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("period").multiple(true))]
 pub struct Run {
-    /// Do not wait, whatever -w says. If another client holds the lock, exit with the conflict exit code
+    /// Do not wait, whatever -w says. If another client holds the lock, exit with the conflict exit
+    /// code
     #[arg(short, long, visible_alias = "nb")]
     pub nonblock: bool,
     /// Wait at most this long, then exit with the conflict exit code; 0 is the same as -n
     ///
-    /// Without -w and -n the wait has no limit, but it ends if the server cannot be reached at the start. With -w,
-    /// portalock tries to reach the server during this time.
+    /// Without -w and -n the wait has no limit, but it ends if the server cannot be reached at the
+    /// start. With -w, portalock tries to reach the server during this time.
     #[arg(short, long, visible_alias = "timeout", value_name = "SECONDS")]
     #[arg(value_parser = seconds)]
     wait: Option<Duration>,
@@ -160,11 +171,13 @@ pub struct Run {
     pub conflict_exit_code: u8,
     /// Run the job on one host, and at most once in this time; for cron
     ///
-    /// This is short for --hold-at-least SECONDS --no-linger -E 0, and -w with a tenth of that period, at most 2
-    /// minutes. -w, -n, -E and --hold-at-least override it. Choose a period that is shorter than the time between two runs.
+    /// This is short for --hold-at-least SECONDS --no-linger -E 0, and -w with a tenth of that
+    /// period, at most 2 minutes. -w, -n, -E and --hold-at-least override it. Choose a period that
+    /// is shorter than the time between two runs.
     ///
-    /// The locks of --with and --with-shared get the same period, so other jobs that need them are skipped or have to wait.
-    /// To hold a second lock only while the job runs, start a second `portalock run` inside the first.
+    /// The locks of --with and --with-shared get the same period, so other jobs that need them are
+    /// skipped or have to wait. To hold a second lock only while the job runs, start a second
+    /// `portalock run` inside the first.
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, group = "period")]
     #[arg(allow_negative_numbers = true, conflicts_with = "shared")]
     once_per: Option<Duration>,
@@ -176,20 +189,24 @@ pub struct Run {
     #[arg(conflicts_with_all = ["shared", "with", "with_shared"])]
     #[arg(allow_negative_numbers = true)]
     pub permits: Option<u32>,
-    /// Count the lock as lost this long after the grant, so that a command that hangs does not keep it; 0 is no limit
+    /// Count the lock as lost this long after the grant, so that a command that hangs does not keep
+    /// it; 0 is no limit
     ///
-    /// --on-lost, --grace and --campaign apply as after any loss. A longer --hold-at-least still keeps the lock.
+    /// --on-lost, --grace and --campaign apply as after any loss. A longer --hold-at-least still
+    /// keeps the lock.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     #[arg(allow_negative_numbers = true)]
     pub hold_at_most: Option<Duration>,
-    /// Keep the lock through a reset, a restart or a failover, if a master answers within the session timeout
+    /// Keep the lock through a reset, a restart or a failover, if a master answers within the
+    /// session timeout
     ///
-    /// In return, the next command waits for the session timeout and the grace if this host dies, and after a server's
-    /// start or a failover. portalock reports that pause. Give all clients of the lock this option, and the
-    /// same times.
+    /// In return, the next command waits for the session timeout and the grace if this host dies,
+    /// and after a server's start or a failover. portalock reports that pause. Give all clients of
+    /// the lock this option, and the same times.
     #[arg(long)]
     pub reconnect: bool,
-    /// Get a fencing token, a number that increases with each exclusive grant, for PORTALOCK_FENCING_TOKEN
+    /// Get a fencing token, a number that increases with each exclusive grant, for
+    /// PORTALOCK_FENCING_TOKEN
     #[arg(long)]
     pub fence_env: bool,
     /// Run this with the shell: $SHELL -c, or /bin/sh -c
@@ -205,14 +222,16 @@ pub struct Run {
     pub exclusive: bool,
     /// With --permits: hold K of them, all or none; PORTALOCK_SLOTS says which
     ///
-    /// The run waits its turn for the permits. While it is first in the queue, it may already hold some of them.
+    /// The run waits its turn for the permits. While it is first in the queue, it may already hold
+    /// some of them.
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=256))]
     #[arg(requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
     #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
     pub take: Option<u32>,
     /// With --permits: accept holders with a different N, and take only slots below this run's N
     ///
-    /// The holders never exceed the greatest N in use. Without this option, a different N is an error.
+    /// The holders never exceed the greatest N in use. Without this option, a different N is an
+    /// error.
     #[arg(long, requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
     #[arg(help_heading = "More about the lock")]
     pub resizable: bool,
@@ -224,23 +243,26 @@ pub struct Run {
     pub with_shared: Vec<String>,
     /// Keep the lock for at least this long after the grant, even if the command exits earlier
     ///
-    /// With -n, a short job that several hosts start at about the same time runs once. The server keeps the lock even
-    /// if portalock is killed. portalock exits when the period is over.
+    /// With -n, a short job that several hosts start at about the same time runs once. The server
+    /// keeps the lock even if portalock is killed. portalock exits when the period is over.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, group = "period")]
     #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
     hold_at_least: Option<Duration>,
-    /// With a period: exit with the command, and let the server keep the lock for the rest of the period
+    /// With a period: exit with the command, and let the server keep the lock for the rest of the
+    /// period
     #[arg(long, requires = "period", help_heading = "More about the lock")]
     #[arg(default_value_if("once_per", ArgPredicate::IsPresent, "true"))]
     pub no_linger: bool,
-    /// After a loss, wait for the lock again and restart the command; stop when the command exits on its own
+    /// After a loss, wait for the lock again and restart the command; stop when the command exits
+    /// on its own
     #[arg(long, conflicts_with = "shared", help_heading = "More about the lock")]
     pub campaign: bool,
-    /// How long the lock counts as held while the server does not answer, from 0.1 seconds to a year
+    /// How long the lock counts as held while the server does not answer, from 0.1 seconds to a
+    /// year
     ///
-    /// After this time the lock is lost. Other clients wait for this time plus --grace before they take the
-    /// lock from a silent holder. The default is 10 seconds, and with --reconnect at least the time of a failover, or
-    /// what fits into the URL's max_pause.
+    /// After this time the lock is lost. Other clients wait for this time plus --grace before they
+    /// take the lock from a silent holder. The default is 10 seconds, and with --reconnect at least
+    /// the time of a failover, or what fits into the URL's max_pause.
     #[arg(long, value_name = "SECONDS", value_parser = session_seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
     pub session_timeout: Option<Duration>,
@@ -252,7 +274,8 @@ pub struct Run {
     /// Tokens then increase even if the server loses its counter.
     #[arg(long, help_heading = "More about the lock")]
     pub fence_clock: bool,
-    /// Let the fencing counter expire this long after the latest token; all clients of the lock need --fence-clock
+    /// Let the fencing counter expire this long after the latest token; all clients of the lock
+    /// need --fence-clock
     #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "fence_clock")]
     #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
     pub fence_expiry: Option<Duration>,
@@ -262,21 +285,22 @@ pub struct Run {
     pub on_lost: OnLost,
     /// How long the command has to exit before it is killed, with --on-lost=kill or stop
     ///
-    /// After the session timeout, SIGKILL comes up to a second earlier, so that the command has ended before the next
-    /// one starts. The default is 10 seconds, or with --reconnect what fits into the URL's max_pause.
+    /// After the session timeout, SIGKILL comes up to a second earlier, so that the command has
+    /// ended before the next one starts. The default is 10 seconds, or with --reconnect what fits
+    /// into the URL's max_pause.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "More about the command")]
     pub grace: Option<Duration>,
     /// Forward signals only to the command, and not to the processes that it has started
     ///
-    /// This is for a command that stops its own workers. Processes that outlast it still get SIGTERM. After a loss all of
-    /// them get it at once, unless --on-lost=stop is used.
+    /// This is for a command that stops its own workers. Processes that outlast it still get
+    /// SIGTERM. After a loss all of them get it at once, unless --on-lost=stop is used.
     #[arg(long, help_heading = "More about the command")]
     pub signal_command_only: bool,
     /// Hold the lock until every process that the command has started has exited too; needs Linux
     ///
-    /// This is for a server that replaces itself, or puts itself into the background. Signals and losses reach the processes
-    /// that remain. The exit status is still that of the command.
+    /// This is for a server that replaces itself, or puts itself into the background. Signals and
+    /// losses reach the processes that remain. The exit status is still that of the command.
     #[arg(long, help_heading = "More about the command")]
     pub hold_for_job: bool,
     /// Leave the password in the command's PORTALOCK_URL; it is removed otherwise
@@ -306,8 +330,8 @@ impl Run {
         if self.nonblock {
             return Some(Duration::ZERO);
         }
-        // `--once-per` waits only a tenth of the period: a host that starts late and still waits at the end of the period would
-        // run the job again.
+        // `--once-per` waits only a tenth of the period: a host that starts late and still waits at
+        // the end of the period would run the job again.
         let within_period = (self.period().unwrap_or_default() / 10).min(ONCE_PER_WAIT);
         self.wait.or(self.once_per.map(|_| within_period))
     }
@@ -471,10 +495,12 @@ pub struct Doctor {
     #[arg(value_name = "URL", value_hint = ValueHint::Url)]
     #[arg(conflicts_with_all = ["url", "url_file"])]
     pub server: Option<String>,
-    /// Also check this lock: whether its clients answer, and whether the user may use its channels and keys
+    /// Also check this lock: whether its clients answer, and whether the user may use its channels
+    /// and keys
     #[arg(short, long, value_name = "NAME")]
     pub lock: Option<String>,
-    /// Also check what the options reconnect and fencing_clock need, and how long the next acquire would wait
+    /// Also check what the options reconnect and fencing_clock need, and how long the next acquire
+    /// would wait
     #[arg(long)]
     pub reconnect: bool,
     /// With --reconnect: check that this session timeout outlasts a failover
@@ -483,10 +509,12 @@ pub struct Doctor {
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,
-    /// Take a lock that no other client uses, about twenty times, and show this process's statistics
+    /// Take a lock that no other client uses, about twenty times, and show this process's
+    /// statistics
     #[arg(long)]
     pub stats: bool,
-    /// How long the whole check may take. By default it goes on until the server is silent for 5 seconds
+    /// How long the whole check may take. By default it goes on until the server is silent for 5
+    /// seconds
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds)]
     pub timeout: Option<Duration>,
 }
@@ -523,7 +551,8 @@ fn time_from(text: &str, least: f64, in_words: &str) -> Result<Duration, String>
 mod tests {
     use super::*;
 
-    /// The wait and the period in seconds, the conflict exit code, and whether the run exits with its job.
+    /// The wait and the period in seconds, the conflict exit code, and whether the run exits with
+    /// its job.
     fn cron_settings(options: &str) -> (Option<u64>, Option<u64>, u8, bool) {
         let line = format!("portalock run {options} x true");
         let Command::Run(run) = Arguments::try_parse_from(line.split(' ')).unwrap().command else {

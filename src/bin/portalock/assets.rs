@@ -1,5 +1,5 @@
-//! Makes the shell completions and the manual pages from the definition of the command line. Only the build script uses
-//! this file.
+//! Makes the shell completions and the manual pages from the definition of the command line. Only
+//! the build script uses this file.
 
 use std::path::{Path, PathBuf};
 
@@ -11,10 +11,12 @@ use clap_mangen::roff::{Roff, bold, roman};
 use crate::arguments::Arguments;
 use crate::pages::{self, Page};
 
-/// The variable that names the output folder. CMakeLists.txt sets it. The default is inside cargo's `OUT_DIR`.
+/// The variable that names the output folder. CMakeLists.txt sets it. The default is inside cargo's
+/// `OUT_DIR`.
 const FOLDER: &str = "PORTALOCK_ASSETS";
 
-/// Writes the completions and the manual pages, and passes their folder to the compiler, because the tests read them.
+/// Writes the completions and the manual pages, and passes their folder to the compiler, because
+/// the tests read them.
 pub fn make() {
     println!("cargo:rerun-if-env-changed={FOLDER}");
     let own = || std::env::var_os("OUT_DIR").map(|dir| PathBuf::from(dir).join("assets"));
@@ -33,8 +35,8 @@ pub fn make() {
     println!("cargo:rustc-env={FOLDER}={}", folder.display());
 }
 
-/// The command line without its hidden options, for the completions. clap_complete would offer those too, although portalock
-/// refuses them.
+/// The command line without its hidden options, for the completions. clap_complete would offer
+/// those too, although portalock refuses them.
 fn offered() -> Command {
     Arguments::command().mut_subcommands(|subcommand| {
         let mut names = pages::SUBCOMMANDS.iter().map(|(name, _)| *name);

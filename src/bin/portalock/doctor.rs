@@ -28,7 +28,8 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
             options.session_timeout(timeout)?;
         }
         let name = arguments.lock.as_deref();
-        // These checks get a limit of their own. A silent replica can have used up the first, and is a finding, not a failure.
+        // These checks get a limit of their own. A silent replica can have used up the first, and
+        // is a finding, not a failure.
         let mut more = client.examine_reconnect_within(name, &options, &time_limit(arguments))?;
         limit.note_answer(Instant::now());
         more.retain(|finding| !findings.contains(finding));
@@ -38,7 +39,8 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
     if usage.as_ref().is_some_and(|usage| usage.outcome.is_ok()) {
         limit.note_answer(Instant::now());
     }
-    // After a finding of danger, skip the trial lock: it is expected to fail, and could use up the whole timeout.
+    // After a finding of danger, skip the trial lock: it is expected to fail, and could use up the
+    // whole timeout.
     let mut trial = (status(&findings) != exit::DANGER)
         .then(|| logging::muted(|| client.try_a_lock(arguments.lock.as_deref(), &limit)));
     let verdict = trial.as_ref().map_or(SKIPPED, trial_word);
@@ -121,7 +123,8 @@ fn as_text(findings: &[Finding], trial: Option<&Finding>, usage: Option<&Usage>)
         let more = [("why", &finding.why), ("fix", &finding.fix)];
         let more = more.iter().filter(|(_, text)| !text.is_empty());
         let lines = more.map(|(what, text)| format!("         {what}: {text}\n"));
-        // A finding may quote the server. Replace control characters, so that the server cannot control this terminal.
+        // A finding may quote the server. Replace control characters, so that the server cannot
+        // control this terminal.
         let lines = std::iter::once(head).chain(lines);
         lines.map(|line| plain(line.trim_end()) + "\n").collect::<String>()
     };

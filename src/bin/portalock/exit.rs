@@ -14,8 +14,8 @@ pub const USAGE: u8 = 64;
 pub const DATA: u8 = 65;
 /// The file with the server's URL cannot be read.
 pub const NO_INPUT: u8 = 66;
-/// The server cannot be used: nothing listens there, it does not answer, or it answers with an error. Or this process
-/// can open no more files.
+/// The server cannot be used: nothing listens there, it does not answer, or it answers with an
+/// error. Or this process can open no more files.
 pub const UNAVAILABLE: u8 = 69;
 /// An error in portalock itself.
 pub const SOFTWARE: u8 = 70;

@@ -26,7 +26,8 @@ impl Failure {
 
     /// A failure for a failed system call: the message, then the system's error.
     ///
-    /// If the process can open no more files, the failure says only that, because it does not matter which file hit the limit.
+    /// If the process can open no more files, the failure says only that, because it does not
+    /// matter which file hit the limit.
     pub fn of_system(error: &io::Error, code: u8, words: &str) -> Self {
         let other = || Self::new(code, format!("{words}: {error}"));
         Error::too_many_files(error).map_or_else(other, Self::from)

@@ -1,4 +1,5 @@
-//! Decides when to tell the user that a fault blocks a wait. Most faults pass within seconds, and under cron each line is a mail.
+//! Decides when to tell the user that a fault blocks a wait. Most faults pass within seconds, and
+//! under cron each line is a mail.
 
 use std::time::{Duration, Instant};
 
@@ -26,8 +27,8 @@ impl Faults {
         self.told_at = Some(Instant::now());
     }
 
-    /// Takes the fault that blocks the wait now, with the time at which it began. Returns a message if the fault has lasted long
-    /// enough, but only once for each fault.
+    /// Takes the fault that blocks the wait now, with the time at which it began. Returns a message
+    /// if the fault has lasted long enough, but only once for each fault.
     pub fn check(&mut self, fault: Option<(Error, Instant)>) -> Option<String> {
         let now = Instant::now();
         self.next = now + TELL_AFTER;

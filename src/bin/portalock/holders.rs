@@ -35,8 +35,8 @@ impl Check<'_> {
         self.known.total.is_some() || self.known.in_use() > 0
     }
 
-    /// The error of this check, if it has to end the subcommand. Silent members never end the subcommand. With `--watch`, a
-    /// temporary error does not end it either.
+    /// The error of this check, if it has to end the subcommand. Silent members never end the
+    /// subcommand. With `--watch`, a temporary error does not end it either.
     fn failure(&self, arguments: &Holders) -> Option<&Error> {
         let may_pass = |error: &Error| {
             error.status() == Status::Unclear || (arguments.watch && error.is_retryable())
@@ -95,8 +95,8 @@ fn check_all<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Check<'a
     arguments.names.iter().map(one).collect()
 }
 
-/// Prints the results. JSON includes the checks that failed; as text, the caller reports those on standard error. Returns
-/// `false` if the reader has closed the pipe.
+/// Prints the results. JSON includes the checks that failed; as text, the caller reports those on
+/// standard error. Returns `false` if the reader has closed the pipe.
 fn show(client: &Client, checks: &[Check], arguments: &Holders) -> Result<bool, Failure> {
     if arguments.json {
         return print(&format!("{}\n", Value::from_iter(checks.iter().map(as_json))));

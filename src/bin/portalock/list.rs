@@ -36,8 +36,8 @@ pub fn list(client: &Client, arguments: &List) -> Outcome {
     Ok(exit::OK)
 }
 
-/// The rows of the table, including locks that have a pause but no member. The JSON output leaves those locks out, because
-/// programs assume that every lock in it is in use.
+/// The rows of the table, including locks that have a pause but no member. The JSON output leaves
+/// those locks out, because programs assume that every lock in it is in use.
 fn rows(locks: &[LockInUse], mut pauses: BTreeMap<String, Pause>, now_ms: u64) -> Vec<[String; 5]> {
     let paused = |pause| format!("paused until {}", pause::end_of(pause));
     let in_use = wholes(locks).map(|lock| row(lock, pauses.remove(&lock.name).map(paused), now_ms));
@@ -64,7 +64,8 @@ fn row(lock: &LockInUse, paused: Option<String>, now_ms: u64) -> [String; 5] {
     let mut who = Vec::from_iter(lock.members().next().as_ref().map(member::who_or_period));
     who.extend((lock.holders.len() > 1).then(|| format!("{} more", lock.holders.len() - 1)));
     who.extend((lock.silent > 0).then(|| format!("{} silent", lock.silent)));
-    // If a semaphore has several periods, show the one that ends first: that is when a permit becomes free.
+    // If a semaphore has several periods, show the one that ends first: that is when a permit
+    // becomes free.
     let period = lock.periods.iter().flatten().min_by_key(|period| period.ends_ms);
     let end = period.map(|period| format!("; period ends {}", member::end_of(*period)));
     let who = (!who.is_empty()).then(|| who.join(" and ") + &end.unwrap_or_default());

@@ -9,8 +9,8 @@ use crate::output::plain;
 use crate::pages::LOG_VARIABLE;
 use crate::voice;
 
-/// Starts the log at the level that `PORTALOCK_LOG` names. By default the log has only warnings of an unsafe setup, because the
-/// command itself reports what else the user has to know.
+/// Starts the log at the level that `PORTALOCK_LOG` names. By default the log has only warnings of
+/// an unsafe setup, because the command itself reports what else the user has to know.
 pub fn start() {
     let mut builder =
         Builder::from_env(Env::new().filter_or(LOG_VARIABLE, "portalock::setup=warn"));
@@ -34,8 +34,8 @@ pub fn muted<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Passes log lines to the thread that writes to standard error. A direct write could block a thread of the library that keeps
-/// locks alive.
+/// Passes log lines to the thread that writes to standard error. A direct write could block a
+/// thread of the library that keeps locks alive.
 struct Lines;
 
 impl Write for Lines {

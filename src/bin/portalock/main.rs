@@ -57,14 +57,16 @@ fn main() {
 fn perform(arguments: &Arguments) -> Outcome {
     logging::start();
     let url = server::url(arguments)?;
-    // The client is never dropped: the process exits after the subcommand, and the system closes the connections.
+    // The client is never dropped: the process exits after the subcommand, and the system closes
+    // the connections.
     let client = || server::client(&url, arguments).map(ManuallyDrop::new);
     match &arguments.command {
         Command::Run(run) => {
             let start_guard =
                 || run::Guard::start(run, &url, &|| server::second_client(&url, arguments));
-            // Fork the guard, the process that will start the command, first, while portalock has only one thread. Making the
-            // client, and the first message to standard error, each start more threads.
+            // Fork the guard, the process that will start the command, first, while portalock has
+            // only one thread. Making the client, and the first message to standard error, each
+            // start more threads.
             let guard = start_guard()?;
             run::run(&*client()?, guard, start_guard, run)
         }
@@ -87,7 +89,8 @@ fn show(help: &clap::Error) -> Outcome {
 /// Prints what is wrong with the command line, and returns the exit status.
 fn refuse(error: clap::Error) -> u8 {
     let text = match error.kind() {
-        // This error shows only the help. It repeats none of the user's arguments, so it cannot contain a password.
+        // This error shows only the help. It repeats none of the user's arguments, so it cannot
+        // contain a password.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => error.render().to_string(),
         _ => format!("portalock: {}", without_secrets(with_suggestion(error)).render()),
     };
@@ -105,7 +108,8 @@ fn with_suggestion(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Returns the error with stars in place of each argument that may be a URL, because a URL may have a password.
+/// Returns the error with stars in place of each argument that may be a URL, because a URL may have
+/// a password.
 fn without_secrets(mut error: clap::Error) -> clap::Error {
     let kept: Vec<_> = error.context().map(|(kind, value)| (kind, value.clone())).collect();
     for (kind, value) in kept {

@@ -13,7 +13,8 @@ pub fn now_ms() -> u64 {
     since.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-/// How long a member has been in its state: the difference between this host's clock and that of the member.
+/// How long a member has been in its state: the difference between this host's clock and that of
+/// the member.
 pub fn age(member: &Holder, now_ms: u64) -> Option<Duration> {
     member.since_ms.map(|since| Duration::from_millis(now_ms.saturating_sub(since)))
 }
@@ -35,7 +36,8 @@ pub fn who(member: &Holder) -> String {
     }
 }
 
-/// Names a holder, and says so if it is away. If only its period is left, the text is "the period of" that holder.
+/// Names a holder, and says so if it is away. If only its period is left, the text is "the period
+/// of" that holder.
 pub fn who_or_period(Member { holder, period, away, .. }: &Member) -> String {
     match period {
         Some(Period { is_alone: true, .. }) => format!("the period of {}", who(holder)),

@@ -1,5 +1,5 @@
-//! The events of `portalock run`: signals, events of the lock, and answers of the server. One thread waits for all of
-//! them.
+//! The events of `portalock run`: signals, events of the lock, and answers of the server. One
+//! thread waits for all of them.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -30,7 +30,8 @@ pub enum News {
     Lost(Loss),
     /// The acquire has a problem with the server, and goes on trying.
     Trouble(Error),
-    /// A problem that the acquire has reported, and the result of the `PING` that was then sent to the server.
+    /// A problem that the acquire has reported, and the result of the `PING` that was then sent to
+    /// the server.
     Ping(Error, Result<(), Error>),
     /// The acquire has to wait for the pause of a new master.
     Paused,
@@ -95,7 +96,8 @@ impl Inbox {
         })
     }
 
-    /// Starts or stops catching SIGTTIN and SIGTTOU, by which a terminal stops a job in the background.
+    /// Starts or stops catching SIGTTIN and SIGTTOU, by which a terminal stops a job in the
+    /// background.
     pub fn catch_terminal_stops(&mut self, catches: bool) {
         self.signals.catch_terminal_stops(catches);
     }
@@ -132,8 +134,8 @@ impl Inbox {
         self.has_ctrl_c = false;
     }
 
-    /// Calls `ask` again for as long as it times out, unless a signal has asked the run to end. Events that come meanwhile are
-    /// dropped.
+    /// Calls `ask` again for as long as it times out, unless a signal has asked the run to end.
+    /// Events that come meanwhile are dropped.
     pub fn until_answered<T>(&mut self, ask: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
         loop {
             match ask() {
@@ -145,8 +147,8 @@ impl Inbox {
         }
     }
 
-    /// Drops all queued events but signals. Otherwise, with `--campaign`, the next acquire would take an event of the closed
-    /// lock, such as its loss, for its own.
+    /// Drops all queued events but signals. Otherwise, with `--campaign`, the next acquire would
+    /// take an event of the closed lock, such as its loss, for its own.
     pub fn forget_lock(&mut self) {
         self.collect();
         self.arrived.retain(|news| matches!(news, News::Signal(_)));

@@ -1,4 +1,5 @@
-//! Finds what keeps `portalock run` waiting: the members, periods and pauses of the locks that it wants.
+//! Finds what keeps `portalock run` waiting: the members, periods and pauses of the locks that it
+//! wants.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +15,8 @@ pub struct Wanted {
     shape: Shape,
 }
 
-/// When dropped, closes the connections that the client keeps for an observer's questions. Otherwise a thousand waiting runs
-/// would keep a thousand idle connections.
+/// When dropped, closes the connections that the client keeps for an observer's questions.
+/// Otherwise a thousand waiting runs would keep a thousand idle connections.
 struct CloseOnDrop<'a>(&'a Client);
 
 impl Drop for CloseOnDrop<'_> {
@@ -28,8 +29,8 @@ impl Drop for CloseOnDrop<'_> {
 pub struct Obstacles {
     /// The members of all locks.
     pub members: Vec<Member>,
-    /// The period that decides how long the run waits. For a semaphore this is the period that ends first, because one free
-    /// permit is enough. Otherwise it is the period that ends last.
+    /// The period that decides how long the run waits. For a semaphore this is the period that ends
+    /// first, because one free permit is enough. Otherwise it is the period that ends last.
     pub period: Option<Blocking>,
 }
 
@@ -41,7 +42,8 @@ pub struct Blocking {
 }
 
 impl Wanted {
-    /// Reads the locks from the arguments. A name that is given both as shared and as exclusive counts as exclusive.
+    /// Reads the locks from the arguments. A name that is given both as shared and as exclusive
+    /// counts as exclusive.
     pub fn of(arguments: &Run) -> Self {
         let with_mode = |name: &String| {
             let writes =
@@ -56,7 +58,8 @@ impl Wanted {
         self.locks.len()
     }
 
-    /// Asks for the pause that ends last, within `patience`, and returns it with the name of its lock.
+    /// Asks for the pause that ends last, within `patience`, and returns it with the name of its
+    /// lock.
     pub fn pause(
         &self,
         client: &Client,
@@ -76,8 +79,8 @@ impl Wanted {
         Ok(pauses.into_iter().max_by_key(|(_, pause)| pause.ends_ms))
     }
 
-    /// Returns the first lock whose members do not all answer within `patience`. Once that time is over, the remaining locks
-    /// are not checked.
+    /// Returns the first lock whose members do not all answer within `patience`. Once that time is
+    /// over, the remaining locks are not checked.
     pub fn silence(&self, client: &Client, patience: Duration) -> Option<(&str, Error)> {
         let _close = CloseOnDrop(client);
         let until = Instant::now() + patience;
@@ -87,8 +90,8 @@ impl Wanted {
         })
     }
 
-    /// Asks for the members and periods of the locks, within `patience` and without joining. In a lock set, a lock whose
-    /// question fails is left out.
+    /// Asks for the members and periods of the locks, within `patience` and without joining. In a
+    /// lock set, a lock whose question fails is left out.
     pub fn ask_for_obstacles(
         &self,
         client: &Client,

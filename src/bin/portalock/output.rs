@@ -13,8 +13,9 @@ use crate::{exit, secret, voice};
 /// Clears the screen, and goes to its first line. The scrollback of the terminal stays.
 pub const CLEAR: &str = "\x1b[H\x1b[2J";
 
-/// Writes lines of text or of JSON to standard output. Control characters are escaped, except for newlines and a [`CLEAR`] at
-/// the start. Returns `false` if the reader has closed the pipe, which is no error.
+/// Writes lines of text or of JSON to standard output. Control characters are escaped, except for
+/// newlines and a [`CLEAR`] at the start. Returns `false` if the reader has closed the pipe, which
+/// is no error.
 ///
 /// # Errors
 /// Standard output cannot be written to, for example because the disk is full.
@@ -25,7 +26,8 @@ pub fn print(text: &str) -> Result<bool, Failure> {
     is_read(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
 
-/// Interprets a write to standard output: `false` if the reader has closed the pipe, and a failure for any other error.
+/// Interprets a write to standard output: `false` if the reader has closed the pipe, and a failure
+/// for any other error.
 pub fn is_read(outcome: io::Result<()>) -> Result<bool, Failure> {
     match outcome {
         Ok(()) => Ok(true),
@@ -52,13 +54,14 @@ pub fn stdout_is_interactive() -> bool {
     io::stdout().is_terminal() && !is_dumb()
 }
 
-/// A line that names the server and the prefix, because with the wrong ones every lock looks free. Empty unless standard output
-/// is a terminal, so that scripts do not have to skip it.
+/// A line that names the server and the prefix, because with the wrong ones every lock looks free.
+/// Empty unless standard output is a terminal, so that scripts do not have to skip it.
 pub fn scope_line(client: &Client) -> String {
     if io::stdout().is_terminal() { plain(&client.scope()) + "\n" } else { String::new() }
 }
 
-/// The terminal's width for `--help`, from a standard stream or else from `COLUMNS`. clap finds its width in the same way.
+/// The terminal's width for `--help`, from a standard stream or else from `COLUMNS`. clap finds its
+/// width in the same way.
 pub fn columns() -> Option<usize> {
     let own = columns_of(io::stdout()).or_else(|| columns_of(io::stderr()));
     let variable = || std::env::var("COLUMNS").ok()?.parse().ok();
@@ -75,15 +78,16 @@ fn is_dumb() -> bool {
     matches!(term.as_str(), "" | "dumb")
 }
 
-/// Replaces control characters, invisible characters, and characters that change the order of a text.
+/// Replaces control characters, invisible characters, and characters that change the order of a
+/// text.
 ///
 /// Other hosts choose labels and names, and must not control this terminal.
 pub fn plain(text: &str) -> String {
     text.chars().map(|c| if is_odd(c) { '\u{fffd}' } else { c }).collect()
 }
 
-/// Replaces the characters that [`plain`] would replace with JSON escapes, but keeps newlines. In JSON such characters occur
-/// only inside strings, so the text keeps its meaning.
+/// Replaces the characters that [`plain`] would replace with JSON escapes, but keeps newlines. In
+/// JSON such characters occur only inside strings, so the text keeps its meaning.
 pub fn escaped(lines: &str) -> String {
     let mut text = String::with_capacity(lines.len());
     for c in lines.chars() {

@@ -1,4 +1,5 @@
-//! The exit statuses, variables and examples for `--help` and the manual pages. The build script reads this file too.
+//! The exit statuses, variables and examples for `--help` and the manual pages. The build script
+//! reads this file too.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,7 +11,8 @@ const WIDEST: usize = 80;
 const NARROWEST: usize = 50;
 static WIDTH: AtomicUsize = AtomicUsize::new(WIDEST);
 
-/// Sets the width of the texts to that of the terminal, so that the terminal does not wrap them again.
+/// Sets the width of the texts to that of the terminal, so that the terminal does not wrap them
+/// again.
 pub fn fit(columns: usize) {
     WIDTH.store(columns.clamp(NARROWEST, WIDEST), Ordering::Relaxed);
 }

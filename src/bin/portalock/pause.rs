@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use crate::member;
 use crate::output::span;
 
-/// The advice at the end of a message about a stored pause. That is a pause which a client has extended on the server, because
-/// it knows of an earlier holder with a longer session timeout or grace.
+/// The advice at the end of a message about a stored pause. That is a pause which a client has
+/// extended on the server, because it knows of an earlier holder with a longer session timeout or
+/// grace.
 pub const REMEDY: &str = "; if the last holder has ended, portalock evict ends the pause";
 
 /// Why and for how long a lock is not granted.

@@ -10,8 +10,9 @@ const FIELDS: [&str; 4] = ["pass", "password", "sentinel_password", "ssl_passwor
 
 /// Replaces the passwords of all URLs in a text.
 ///
-/// These count as passwords: the text after `pass=` or a similar parameter, up to the end of the word; everything
-/// between `://` and the last `@`; and a port that is no number. This may replace too much, but never too little.
+/// These count as passwords: the text after `pass=` or a similar parameter, up to the end of the
+/// word; everything between `://` and the last `@`; and a port that is no number. This may replace
+/// too much, but never too little.
 pub fn conceal(text: &str) -> String {
     let text: String = text.split_inclusive(char::is_whitespace).map(conceal_field).collect();
     let Some((scheme, rest)) = text.split_once("://") else {
@@ -43,8 +44,8 @@ fn conceal_field(word: &str) -> String {
     format!("{}{HIDDEN}{}", &word[..start], &word[end..])
 }
 
-/// Hides the rest of a URL whose port is not a number. If the user has forgotten `@host`, as in `redis://me:secret`, that
-/// "port" is the password.
+/// Hides the rest of a URL whose port is not a number. If the user has forgotten `@host`, as in
+/// `redis://me:secret`, that "port" is the password.
 fn conceal_host(word: &str) -> String {
     let Some((scheme, rest)) = word.split_once("://") else {
         return word.to_owned();
@@ -66,7 +67,8 @@ pub fn without_password(url: &str) -> Option<String> {
     if url.password().is_some() {
         url.set_password(None).ok()?;
     }
-    // The other parameters stay as they are written: an encoder for forms would turn `%20` into `+`.
+    // The other parameters stay as they are written: an encoder for forms would turn `%20` into
+    // `+`.
     let is_secret = |pair: &str| {
         url::form_urlencoded::parse(pair.as_bytes()).any(|(name, _)| FIELDS.contains(&&*name))
     };
@@ -87,7 +89,8 @@ fn hosts_of(url: &str) -> std::ops::Range<usize> {
     start..end
 }
 
-/// Splits a URL with several hosts: the URL with only the first host, and the other hosts with their leading comma.
+/// Splits a URL with several hosts: the URL with only the first host, and the other hosts with
+/// their leading comma.
 fn split_hosts(url: &str) -> (String, String) {
     let hosts = hosts_of(url);
     match url[hosts.clone()].find(',') {

@@ -16,8 +16,8 @@ use crate::{exit, secret};
 /// The variable that has the URL if no option names one.
 pub const URL_VARIABLE: &str = "PORTALOCK_URL";
 
-/// The server's URL in its normalized form. It includes `--prefix`, so that a command that inherits the URL uses the same
-/// locks.
+/// The server's URL in its normalized form. It includes `--prefix`, so that a command that inherits
+/// the URL uses the same locks.
 pub fn url(arguments: &Arguments) -> Result<String, Failure> {
     let url = portalock::normalize_url(&written_url(arguments)?)?;
     let Some(prefix) = &arguments.server.prefix else { return Ok(url) };
@@ -25,7 +25,8 @@ pub fn url(arguments: &Arguments) -> Result<String, Failure> {
     Ok(format!("{url}{mark}prefix={}", utf8_percent_encode(prefix, NON_ALPHANUMERIC)))
 }
 
-/// The URL of the server that the arguments name: from the options, else from the environment, else the default.
+/// The URL of the server that the arguments name: from the options, else from the environment, else
+/// the default.
 ///
 /// # Errors
 /// The file cannot be read, or the variable is empty or not valid UTF-8.
@@ -41,8 +42,8 @@ fn written_url(arguments: &Arguments) -> Result<String, Failure> {
         return read(path);
     }
     match std::env::var(URL_VARIABLE) {
-        // An empty variable most often comes from a script that has failed to set it. Falling back to the default could take
-        // the lock on the wrong server.
+        // An empty variable most often comes from a script that has failed to set it. Falling back
+        // to the default could take the lock on the wrong server.
         Ok(url) if url.is_empty() => {
             let why = format!(
                 "{URL_VARIABLE} is set but empty; set it to the server's URL, or unset it to use {DEFAULT_URL}"
@@ -84,8 +85,8 @@ pub fn client(url: &str, arguments: &Arguments) -> Result<Client, Failure> {
     Ok(Client::new(url, options)?)
 }
 
-/// A client for the guard, which removes the reservations of a killed portalock. `None` if a password or TLS file cannot be
-/// read a second time, as with a pipe.
+/// A client for the guard, which removes the reservations of a killed portalock. `None` if a
+/// password or TLS file cannot be read a second time, as with a pipe.
 pub fn second_client(url: &str, arguments: &Arguments) -> Option<Client> {
     let Server { password_file, tls, .. } = &arguments.server;
     let mut files = [password_file, &tls.tls_ca, &tls.tls_cert, &tls.tls_key].into_iter().flatten();
@@ -128,7 +129,8 @@ fn read(path: &Path) -> Result<String, Failure> {
     }
 }
 
-/// Reads byte by byte, because the rest of standard input belongs to the command. Stops one byte after the limit.
+/// Reads byte by byte, because the rest of standard input belongs to the command. Stops one byte
+/// after the limit.
 fn first_line(source: impl AsFd) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     let mut byte = [0];

@@ -14,7 +14,8 @@ use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 
 use crate::exit;
 
-/// Whether `si_code` tells the signals of a process from those of the system. On macOS it is 0 for both.
+/// Whether `si_code` tells the signals of a process from those of the system. On macOS it is 0 for
+/// both.
 const HAS_ORIGIN_CODES: bool =
     cfg!(all(any(target_os = "linux", target_os = "android"), not(like_macos)));
 
@@ -22,8 +23,8 @@ const HAS_ORIGIN_CODES: bool =
 #[derive(Clone, Copy, Debug)]
 pub struct Notice {
     pub signal: Signal,
-    /// Whether the system sent the signal, and not a process. A terminal's signal then has reached all processes of the
-    /// foreground job.
+    /// Whether the system sent the signal, and not a process. A terminal's signal then has reached
+    /// all processes of the foreground job.
     pub is_from_system: bool,
     /// The process that has sent it, if one has.
     pub sender: Option<Pid>,
@@ -41,8 +42,8 @@ impl Notice {
                 && !terminal_session.is_some_and(|session| seems_typed(signal, origin, session))
         };
         let sender = if is_of_process { origin } else { None };
-        // When a terminal closes, only the session's leader gets SIGHUP and SIGCONT. If that is portalock, it has to pass them
-        // on.
+        // When a terminal closes, only the session's leader gets SIGHUP and SIGCONT. If that is
+        // portalock, it has to pass them on.
         let is_for_all = !matches!(signal, Signal::HUP | Signal::CONT) || !leads_session();
         Some(Self { signal, is_from_system: !is_of_process && is_for_all, sender })
     }
@@ -58,12 +59,12 @@ impl Notice {
     }
 }
 
-/// Guesses whether a signal comes from a key such as Ctrl-C, on systems that do not say so. macOS names the terminal emulator
-/// as the sender, so a sender outside this session counts as the terminal. The guard process is outside too, and is told apart
-/// by being a child of this process.
+/// Guesses whether a signal comes from a key such as Ctrl-C, on systems that do not say so. macOS
+/// names the terminal emulator as the sender, so a sender outside this session counts as the
+/// terminal. The guard process is outside too, and is told apart by being a child of this process.
 ///
-/// Checking whether this process is in the foreground would not work. The key may also have ended portalock's parent, and then
-/// the shell has already taken the terminal back.
+/// Checking whether this process is in the foreground would not work. The key may also have ended
+/// portalock's parent, and then the shell has already taken the terminal back.
 fn seems_typed(signal: Signal, origin: Option<Pid>, session: i32) -> bool {
     let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     let is_child = |pid| waitid(WaitId::Pid(pid), peek).is_ok();
@@ -76,14 +77,16 @@ fn leads_session() -> bool {
     session_of(None) == Some(std::process::id().cast_signed())
 }
 
-/// The session of a process, by default of this one. In a pid namespace its number can be 0, which rustix does not allow.
+/// The session of a process, by default of this one. In a pid namespace its number can be 0, which
+/// rustix does not allow.
 fn session_of(pid: Option<Pid>) -> Option<i32> {
     // SAFETY: a plain system call.
     let session = unsafe { libc::getsid(Pid::as_raw(pid)) };
     (session >= 0).then_some(session)
 }
 
-/// The signals that are handled. One that was ignored at the start stays ignored, as `nohup` wants it.
+/// The signals that are handled. One that was ignored at the start stays ignored, as `nohup` wants
+/// it.
 const HANDLED: [Signal; 9] = [
     Signal::TERM,
     Signal::INT,
@@ -100,10 +103,11 @@ const HANDLED: [Signal; 9] = [
 pub struct Signals {
     delivery: SignalDelivery<UnixStream, WithRawSiginfo>,
     handled: Mask,
-    /// For [`seems_typed`]: the session in which the process has started, if that has a terminal. The guard leaves it later.
+    /// For [`seems_typed`]: the session in which the process has started, if that has a terminal.
+    /// The guard leaves it later.
     terminal_session: Option<i32>,
-    /// The handlers for SIGTTIN and SIGTTOU, kept here while these signals have their default actions, so that they can be
-    /// restored.
+    /// The handlers for SIGTTIN and SIGTTOU, kept here while these signals have their default
+    /// actions, so that they can be restored.
     parked: Vec<(i32, libc::sigaction)>,
 }
 
@@ -113,10 +117,12 @@ impl Signals {
         UnixStream::pair().and_then(|(read, write)| Self::with_pipe(read, write))
     }
 
-    /// Starts to receive signals, through this pipe. Another thread can end a [`wait`](Self::wait) by writing a byte to it.
+    /// Starts to receive signals, through this pipe. Another thread can end a [`wait`](Self::wait)
+    /// by writing a byte to it.
     pub fn with_pipe(read: UnixStream, write: UnixStream) -> io::Result<Self> {
         let handled = HANDLED.into_iter().filter(|signal| !is_ignored(*signal));
-        // Always handle SIGCHLD. If the parent has set it to be ignored, the system would not keep the exit status of children.
+        // Always handle SIGCHLD. If the parent has set it to be ignored, the system would not keep
+        // the exit status of children.
         let numbers: Vec<_> = handled.chain([Signal::CHILD]).map(Signal::as_raw).collect();
         let delivery = SignalDelivery::with_pipe(read, write, WithRawSiginfo, &numbers)?;
         let has_to_guess = !HAS_ORIGIN_CODES && std::fs::File::open("/dev/tty").is_ok();
@@ -124,7 +130,8 @@ impl Signals {
         Ok(Self { delivery, handled: Mask::of(&numbers), terminal_session, parked: Vec::new() })
     }
 
-    /// Starts or stops catching SIGTTIN and SIGTTOU, by which a terminal stops a job in the background.
+    /// Starts or stops catching SIGTTIN and SIGTTOU, by which a terminal stops a job in the
+    /// background.
     pub fn catch_terminal_stops(&mut self, catches: bool) {
         for (number, handler) in self.parked.drain(..) {
             replace_action(number, Some(handler));
@@ -133,7 +140,8 @@ impl Signals {
         {
             let number = signal.as_raw();
             if catches {
-                // If the handler cannot be set, the signal stops the process at once, as SIGSTOP does.
+                // If the handler cannot be set, the signal stops the process at once, as SIGSTOP
+                // does.
                 let _ = self.delivery.handle().add_signal(number);
             } else {
                 self.parked.extend(replace_action(number, None).map(|handler| (number, handler)));
@@ -153,8 +161,9 @@ impl Signals {
             all.map(|file| PollFd::from_borrowed_fd(file, PollFlags::IN)).collect();
         let left = until.map(|until| until.saturating_duration_since(Instant::now()));
         let left = left.and_then(|left| Timespec::try_from(left).ok());
-        // The parent may have blocked the signals. They are unblocked only here, so that the command inherits the
-        // parent's mask. The handler writes to the pipe, so no signal is missed between these calls.
+        // The parent may have blocked the signals. They are unblocked only here, so that the
+        // command inherits the parent's mask. The handler writes to the pipe, so no signal is
+        // missed between these calls.
         let before = self.handled.unblock();
         let _ = poll(&mut all, left.as_ref());
         before.set();
@@ -168,7 +177,8 @@ struct Mask(libc::sigset_t);
 impl Mask {
     fn of(numbers: &[i32]) -> Self {
         let mut set = MaybeUninit::<libc::sigset_t>::uninit();
-        // SAFETY: sigemptyset initializes the set before it is read, and the numbers are valid signals.
+        // SAFETY: sigemptyset initializes the set before it is read, and the numbers are valid
+        // signals.
         unsafe {
             libc::sigemptyset(set.as_mut_ptr());
             for number in numbers {
@@ -212,18 +222,19 @@ pub fn without_handler(signal: Signal, act: impl FnOnce()) {
     mask.set();
 }
 
-/// Lets this thread write to a terminal from the background, in spite of `stty tostop`. Otherwise a message would stop the
-/// process, and a stopped holder or waiter delays all others.
+/// Lets this thread write to a terminal from the background, in spite of `stty tostop`. Otherwise a
+/// message would stop the process, and a stopped holder or waiter delays all others.
 pub fn allow_background_writes() {
     Mask::of(&[libc::SIGTTOU]).apply(libc::SIG_BLOCK);
 }
 
-/// Sets the action of a signal to `new`, or with `None` to the default. Returns the previous action, which can be passed as
-/// `new` later.
+/// Sets the action of a signal to `new`, or with `None` to the default. Returns the previous
+/// action, which can be passed as `new` later.
 fn replace_action(number: i32, new: Option<libc::sigaction>) -> Option<libc::sigaction> {
     let new = new.map_or(MaybeUninit::zeroed(), MaybeUninit::new);
     let mut before = MaybeUninit::zeroed();
-    // SAFETY: zero is the default action without flags, both pointers are valid, and the system fills in the second.
+    // SAFETY: zero is the default action without flags, both pointers are valid, and the system
+    // fills in the second.
     unsafe {
         (libc::sigaction(number, new.as_ptr(), before.as_mut_ptr()) == 0)
             .then(|| before.assume_init())

@@ -12,7 +12,8 @@ const HEADINGS: [&str; 9] =
     ["STATE", "MODE", "HOST", "PID", "SINCE", "FOR", "DB", "REAP-AFTER", "LABEL"];
 /// The index of the column MODE.
 const MODE: usize = 1;
-/// The index at which the column PERIOD-ENDS is inserted if a member has a period. The label stays last.
+/// The index at which the column PERIOD-ENDS is inserted if a member has a period. The label stays
+/// last.
 const PERIOD: usize = 8;
 /// The cell for a value that a member does not tell.
 const NONE: &str = "-";

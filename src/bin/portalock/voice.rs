@@ -1,7 +1,7 @@
 //! Writes to standard error on a thread of its own.
 //!
-//! A write there blocks if the pipe is full or the terminal is paused. The threads that watch a held lock must not
-//! block, so they only queue their texts.
+//! A write there blocks if the pipe is full or the terminal is paused. The threads that watch a
+//! held lock must not block, so they only queue their texts.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -40,7 +40,8 @@ struct Queue {
 enum Text {
     /// A line of a message or of the log. It is dropped if the queue is full.
     Line(String),
-    /// The status line of a terminal. A newer one replaces an older one that is the last text in the queue.
+    /// The status line of a terminal. A newer one replaces an older one that is the last text in
+    /// the queue.
     StatusLine(String),
 }
 
@@ -54,7 +55,8 @@ pub fn status_line(text: String) {
     WRITER.put(Text::StatusLine(text));
 }
 
-/// Waits until the queue is written, but at most 200 ms. Call this before an output that has to come later.
+/// Waits until the queue is written, but at most 200 ms. Call this before an output that has to
+/// come later.
 pub fn settle() {
     WRITER.drain(SETTLE_LIMIT);
 }
@@ -76,7 +78,8 @@ impl Writer {
             queue.is_started = writer.spawn(|| self.write()).is_ok();
         }
         if !queue.is_started {
-            // No thread could be started, so write directly. That may block, but is better than no message.
+            // No thread could be started, so write directly. That may block, but is better than no
+            // message.
             let _ = io::stderr().write_all(text.into_string().as_bytes());
             return;
         }
@@ -99,7 +102,8 @@ impl Writer {
             };
             queue.is_writing = true;
             drop(queue);
-            // One write for each text: other processes may write to standard error too, and lines must not mix.
+            // One write for each text: other processes may write to standard error too, and lines
+            // must not mix.
             let _ = io::stderr().write_all(text.as_bytes());
             queue = self.lock();
             queue.is_writing = false;

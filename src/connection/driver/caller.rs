@@ -1,7 +1,8 @@
 //! A thread that waits in an acquire serves its connection itself.
 //!
-//! On a shared connection one calling thread reads the replies for all locks, so the others take the mutex only to join and to
-//! release. The keep-alive thread takes over when that thread's join is answered, or after 40 ms if that thread is suspended.
+//! On a shared connection one calling thread reads the replies for all locks, so the others take
+//! the mutex only to join and to release. The keep-alive thread takes over when that thread's join
+//! is answered, or after 40 ms if that thread is suspended.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,11 +13,13 @@ use crate::protocol::{Names, Phase};
 use crate::redis::transport::await_any;
 use crate::runtime::Waker;
 
-/// An acquire whose thread can serve the connection while it waits: read the socket, and run the session's timers.
+/// An acquire whose thread can serve the connection while it waits: read the socket, and run the
+/// session's timers.
 pub(crate) trait ServingThread {
     fn names(&self) -> &Names;
     fn attempt(&self) -> AttemptId;
-    /// Whether the state of the lock has changed, so that the thread has to stop serving and act on it.
+    /// Whether the state of the lock has changed, so that the thread has to stop serving and act on
+    /// it.
     fn has_news(&self) -> bool;
     /// Sets the waker that wakes the thread when something changes.
     fn set_waker(&self, waker: &Arc<Waker>);
@@ -34,11 +37,12 @@ pub(crate) enum ReplyReader {
 /// How long a calling thread serves the connection.
 #[derive(Clone, Copy)]
 pub(crate) enum Service {
-    /// The thread reads from the connection until the server has answered its join of the lock channel, but at most until this
-    /// time.
+    /// The thread reads from the connection until the server has answered its join of the lock
+    /// channel, but at most until this time.
     Join(Instant),
-    /// The calling thread serves the connection until the state of the lock changes, or until `until`. On a shared connection, or
-    /// if other threads would have no way to wake it, it stops earlier: once the server has answered the join, or at `join_by`.
+    /// The calling thread serves the connection until the state of the lock changes, or until
+    /// `until`. On a shared connection, or if other threads would have no way to wake it, it stops
+    /// earlier: once the server has answered the join, or at `join_by`.
     Wait { join_by: Instant, until: Option<Instant> },
 }
 
@@ -58,8 +62,8 @@ impl Service {
 }
 
 impl Connection {
-    /// Serves the connection in the calling thread, and then leaves it to the keep-alive thread. This saves thread
-    /// switches, because the calling thread polls the sockets itself.
+    /// Serves the connection in the calling thread, and then leaves it to the keep-alive thread.
+    /// This saves thread switches, because the calling thread polls the sockets itself.
     pub(crate) fn serve(&self, waiter: &impl ServingThread, service: Service) {
         let mut waker: Option<Arc<Waker>> = None;
         let mut has_waited = false;
@@ -108,8 +112,8 @@ impl Connection {
         }
     }
 
-    /// Creates the waker of a calling thread that continues to serve the connection. `None` if the keep-alive thread
-    /// has to take over.
+    /// Creates the waker of a calling thread that continues to serve the connection. `None` if the
+    /// keep-alive thread has to take over.
     fn new_waker(
         &self,
         core: &Core,

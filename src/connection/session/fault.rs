@@ -15,8 +15,8 @@ impl Fault {
         Self { reason: LossReason::Protocol, error: Box::new(Error::new(Status::NotRedis, why)) }
     }
 
-    /// The connection has to end because one of its holds has failed, or needs a new connection. Its other holders with a
-    /// reservation return on a new one.
+    /// The connection has to end because one of its holds has failed, or needs a new connection.
+    /// Its other holders with a reservation return on a new one.
     pub(super) fn of_hold(reason: LossReason, why: String) -> Self {
         Self { reason, error: Box::new(Error::new(Status::Disconnected, why)) }
     }

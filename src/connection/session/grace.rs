@@ -1,5 +1,5 @@
-//! A connection whose locks are lost. It stays open and silent while the program stops its work, because closing it would let the
-//! next holder in before the grace is over.
+//! A connection whose locks are lost. It stays open and silent while the program stops its work,
+//! because closing it would let the next holder in before the grace is over.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,8 @@ use crate::redis::transport::Transport;
 pub(super) struct InGrace<T> {
     stream: RespStream<T>,
     end: GraceEnd,
-    /// Whether a holder has lost its reservation, so that only this open connection keeps others out during the grace.
+    /// Whether a holder has lost its reservation, so that only this open connection keeps others
+    /// out during the grace.
     pub(super) is_needed: bool,
 }
 

@@ -1,5 +1,6 @@
-//! Inquiries: the questions that semaphores and holding readers ask on a connection, apart from the protocol of their locks. If
-//! the server refuses one, only the inquirer is told, and the locks of the connection go on.
+//! Inquiries: the questions that semaphores and holding readers ask on a connection, apart from the
+//! protocol of their locks. If the server refuses one, only the inquirer is told, and the locks of
+//! the connection go on.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,19 +20,23 @@ const SERIALS: u64 = 1 << 63;
 
 /// What a semaphore asks.
 pub enum Question {
-    /// Asks which of the channels have subscribers, and how many keys of each group exist. `is_of_crowd` gives the count a lower
-    /// priority. It is set for counts that many acquires may ask for at once, which would otherwise delay the gate's holder.
+    /// Asks which of the channels have subscribers, and how many keys of each group exist.
+    /// `is_of_crowd` gives the count a lower priority. It is set for counts that many acquires may
+    /// ask for at once, which would otherwise delay the gate's holder.
     Count { channels: ChannelList, keys: Vec<Vec<String>>, is_of_crowd: bool },
-    /// Asks what the entries of these slots say of their holders, and whether the semaphore is in a pause.
+    /// Asks what the entries of these slots say of their holders, and whether the semaphore is in a
+    /// pause.
     Holders(Vec<Names>),
-    /// Runs one step, such as drawing a ticket, of the script that offers free slots to a semaphore's waiters. The script's
-    /// channels are named after `lobby`, one of the semaphore's inner locks.
+    /// Runs one step, such as drawing a ticket, of the script that offers free slots to a
+    /// semaphore's waiters. The script's channels are named after `lobby`, one of the semaphore's
+    /// inner locks.
     Offers { lobby: Arc<Names>, permits: u32, step: OfferStep },
 }
 
 impl Question {
-    /// Questions that every new acquire asks get a low priority. Otherwise many new acquires would delay the permits of earlier
-    /// waiters. No question ranks above a join, because a question has to see the effect of the joins before it.
+    /// Questions that every new acquire asks get a low priority. Otherwise many new acquires would
+    /// delay the permits of earlier waiters. No question ranks above a join, because a question has
+    /// to see the effect of the joins before it.
     fn priority(&self) -> Priority {
         match self {
             Self::Offers { step: OfferStep::Draw | OfferStep::Serve(1..), .. } => {
@@ -55,7 +60,8 @@ impl Question {
     }
 }
 
-/// Lets an inquirer whose question waits in the send queue see whether the server still answers earlier commands.
+/// Lets an inquirer whose question waits in the send queue see whether the server still answers
+/// earlier commands.
 pub struct SendBacklog {
     answered: Arc<AtomicU64>,
     seen: u64,
@@ -70,15 +76,16 @@ impl SendBacklog {
     }
 }
 
-/// The answer to a [`Question::Count`]: whether each channel has subscribers, and how many keys of each group exist. If the Redis
-/// user has no permission to ask for the keys, they count as absent.
+/// The answer to a [`Question::Count`]: whether each channel has subscribers, and how many keys of
+/// each group exist. If the Redis user has no permission to ask for the keys, they count as absent.
 #[derive(Default)]
 pub struct Counts {
     pub(crate) followed: Vec<bool>,
     pub(crate) existing: Vec<usize>,
 }
 
-/// The answer to a question, or an offer. If the connection ends first, the inquirer gets no response.
+/// The answer to a question, or an offer. If the connection ends first, the inquirer gets no
+/// response.
 pub enum Response {
     Counts(Counts),
     Holders(Holders),
@@ -89,7 +96,8 @@ pub enum Response {
 /// Receives the responses to inquiries. Its methods run while the connection's mutex is locked.
 pub trait Inquirer: Send + Sync {
     fn hear(&self, response: Response);
-    /// Reports that the question cannot be sent yet. The backlog shows whether the server is making progress.
+    /// Reports that the question cannot be sent yet. The backlog shows whether the server is making
+    /// progress.
     fn wait_for(&self, _: SendBacklog) {}
 }
 
@@ -114,8 +122,9 @@ struct OpenInquiry {
 pub(super) struct Inquiries {
     /// The inquiries that have no response yet, by their serial numbers.
     open: BTreeMap<u64, OpenInquiry>,
-    /// The smallest size of `open` since its last clean-up, which withdraws the unsent inquiries that nobody waits for any more.
-    /// The next clean-up comes when `open` exceeds twice this size, so not every new inquiry pays for one.
+    /// The smallest size of `open` since its last clean-up, which withdraws the unsent inquiries
+    /// that nobody waits for any more. The next clean-up comes when `open` exceeds twice this size,
+    /// so not every new inquiry pays for one.
     fewest_open: usize,
     answered: Arc<AtomicU64>,
     latest: u64,
@@ -131,9 +140,9 @@ impl Inquiries {
         now: Instant,
     ) {
         let has_room = stream.has_room();
-        // Tell the asker if its question may wait in the send queue, so that it can watch whether the server still answers other
-        // commands. That happens if too many bytes are unanswered. With RESP2 it can always happen, because only one of the two
-        // sockets sends at a time.
+        // Tell the asker if its question may wait in the send queue, so that it can watch whether
+        // the server still answers other commands. That happens if too many bytes are unanswered.
+        // With RESP2 it can always happen, because only one of the two sockets sends at a time.
         if (!has_room || stream.transports().count() > 1)
             && let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade)
         {
@@ -145,8 +154,8 @@ impl Inquiries {
             });
         }
         self.send(inquiry, stream, now);
-        // While the server stalls, acquires keep coming and giving up. Withdraw their unsent questions, or the queue would grow
-        // without limit.
+        // While the server stalls, acquires keep coming and giving up. Withdraw their unsent
+        // questions, or the queue would grow without limit.
         if self.open.len() > 2 * self.fewest_open {
             self.open.retain(|serial, open| {
                 open.is_wanted() || !stream.withdraw(&open.lane, open.priority, *serial)

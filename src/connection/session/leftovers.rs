@@ -1,8 +1,9 @@
-//! Subscriptions of a shared connection that the server has refused to end: during a long script, or while it moves their slot.
+//! Subscriptions of a shared connection that the server has refused to end: during a long script,
+//! or while it moves their slot.
 //!
-//! Closing the connection would cost its other locks their holds. So the leave is repeated until it succeeds. Meanwhile the
-//! member answers as `leaving`, and no new attempt joins that lock on this connection: it would inherit the old subscriptions,
-//! and the repeated leave would end its own.
+//! Closing the connection would cost its other locks their holds. So the leave is repeated until it
+//! succeeds. Meanwhile the member answers as `leaving`, and no new attempt joins that lock on this
+//! connection: it would inherit the old subscriptions, and the repeated leave would end its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -16,8 +17,8 @@ use crate::redis::server::{Priority, RespStream};
 use crate::redis::transport::Transport;
 
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
-/// The sender's number (`Owner::serial`) on the commands that repeat a refused leave, by which their replies find their way back
-/// to this module. Memberships have higher numbers.
+/// The sender's number (`Owner::serial`) on the commands that repeat a refused leave, by which
+/// their replies find their way back to this module. Memberships have higher numbers.
 const SERIAL: u64 = 1;
 
 #[derive(Default)]
@@ -30,22 +31,24 @@ pub(super) struct Leftovers {
 struct Leftover {
     names: Arc<Names>,
     why: Error,
-    /// The channels that the next try to `UNSUBSCRIBE` has to name. `awaiting` has the serial numbers of the memberships that
-    /// wait for that try to succeed.
+    /// The channels that the next try to `UNSUBSCRIBE` has to name. `awaiting` has the serial
+    /// numbers of the memberships that wait for that try to succeed.
     channels: BTreeSet<String>,
     awaiting: Vec<u64>,
-    /// While the refused leave is being repeated and has no reply: the serial numbers of the memberships that wait for that
-    /// reply. Otherwise `None`.
+    /// While the refused leave is being repeated and has no reply: the serial numbers of the
+    /// memberships that wait for that reply. Otherwise `None`.
     in_flight: Option<Vec<u64>>,
 }
 
 impl Leftovers {
-    /// Whether the command with this `owner` is an `UNSUBSCRIBE` that `repeat` has sent, and not a command of a membership.
+    /// Whether the command with this `owner` is an `UNSUBSCRIBE` that `repeat` has sent, and not a
+    /// command of a membership.
     pub(super) fn owns(owner: &Owner) -> bool {
         owner.serial == SERIAL
     }
 
-    /// The error with which the server has refused to end this lock's subscriptions. `None` if no such subscriptions are left.
+    /// The error with which the server has refused to end this lock's subscriptions. `None` if no
+    /// such subscriptions are left.
     pub(super) fn refusal_of(&self, names: &Names) -> Option<&Error> {
         self.locks.get(names.channel()).map(|leftover| &leftover.why)
     }
@@ -61,9 +64,10 @@ impl Leftovers {
         });
         leftover.channels.extend(leave.channels.iter().cloned());
         if leftover.channels.contains(names.channel()) {
-            // Also unsubscribe from both channels that show a member's mode, because a later join may have used the other mode. A
-            // reader finds the number of writers by subtracting the readers from the members. So a connection that stays on the
-            // readers' channel, but not on the lock channel, would make it overlook a writer.
+            // Also unsubscribe from both channels that show a member's mode, because a later join
+            // may have used the other mode. A reader finds the number of writers by subtracting the
+            // readers from the members. So a connection that stays on the readers' channel, but not
+            // on the lock channel, would make it overlook a writer.
             let modes = [Mode::Shared, Mode::Exclusive];
             leftover.channels.extend(modes.map(|mode| names.mode_channel(mode).to_string()));
         }
@@ -94,8 +98,9 @@ impl Leftovers {
         }
     }
 
-    /// Notes that the server has accepted an unsubscribe for this lock, which was sent again after a refusal. Returns the serial
-    /// numbers of the memberships that have waited for this confirmation.
+    /// Notes that the server has accepted an unsubscribe for this lock, which was sent again after
+    /// a refusal. Returns the serial numbers of the memberships that have waited for this
+    /// confirmation.
     pub(super) fn left(&mut self, names: &Names, now: Instant) -> Vec<u64> {
         let Some(leftover) = self.locks.get_mut(names.channel()) else { return Vec::new() };
         let serials = leftover.in_flight.take().unwrap_or_default();

@@ -1,8 +1,8 @@
 //! The list cache: the one full list of a server's connections that all waiters of a client share.
 //!
-//! A full list costs the server time and memory for every subscriber of every program. So waiters list members by connection id
-//! where they can. The full list finds the members that have not told their id. This file decides when it may be fetched, and on
-//! which connection.
+//! A full list costs the server time and memory for every subscriber of every program. So waiters
+//! list members by connection id where they can. The full list finds the members that have not told
+//! their id. This file decides when it may be fetched, and on which connection.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,17 +11,19 @@ use super::sweeps::Sweeps;
 use crate::protocol::client_list::{Account, ClientList};
 use crate::protocol::{ListLimit, Mutant, Mutation};
 
-/// How long a list stays in use. Also how long the waiters' own connections fetch lists after a separate connection has failed.
+/// How long a list stays in use. Also how long the waiters' own connections fetch lists after a
+/// separate connection has failed.
 const MEMORY: Duration = Duration::from_secs(30);
-/// How long a connection with held locks waits for another connection to fetch the list. The large reply could overflow the
-/// server's buffer, which would end the connection and its holds.
+/// How long a connection with held locks waits for another connection to fetch the list. The large
+/// reply could overflow the server's buffer, which would end the connection and its holds.
 const HOLDERS_WAIT: Duration = Duration::from_millis(110);
 
 /// A client's list cache for one server. Its methods run while a connection's mutex is locked.
 pub(crate) trait SharedListCache: Send + Sync {
     /// Gives exclusive access to the list cache.
     fn access(&self, access: &mut dyn FnMut(&mut ClientListCache));
-    /// Begins to open a connection without locks, whose session fetches the list. Returns `false` if that fails.
+    /// Begins to open a connection without locks, whose session fetches the list. Returns `false`
+    /// if that fails.
     fn fetch_separately(self: Arc<Self>) -> bool;
 }
 
@@ -66,15 +68,15 @@ impl CachedClientList {
         self.fetch.since
     }
 
-    /// Whether the list comes from the same server process as the connection with this name. On another process, the ids in the
-    /// list would stand for other connections.
+    /// Whether the list comes from the same server process as the connection with this name. On
+    /// another process, the ids in the list would stand for other connections.
     pub(super) fn is_from_server_of(&self, name: &str) -> bool {
         self.fetch.via == FetchedOn::Waiter && self.fetch.name == name
             || self.list.as_ref().is_ok_and(|list| list.account_of(name).is_some())
     }
 
-    /// The user and database of this client's connection `name`. If the list is older than that connection, they are taken from
-    /// the connection that asked for the list.
+    /// The user and database of this client's connection `name`. If the list is older than that
+    /// connection, they are taken from the connection that asked for the list.
     pub(super) fn own_account(&self, name: &str) -> Option<Account> {
         let list = self.list.as_ref().ok()?;
         list.account_of(name).or_else(|| list.account_of(&self.fetch.name)).cloned()
@@ -90,15 +92,17 @@ pub(crate) struct ClientListCache {
     latest: Option<Arc<CachedClientList>>,
     fetch: Option<Fetch>,
     limit: ListLimit<Instant>,
-    /// The earliest time at which any waiter has planned to ask for a full list. This time is kept when that waiter gives up, and
-    /// cleared when a list arrives or the silent members answer. Otherwise, if every acquire were cancelled before its own
-    /// planned time, no list would be fetched, and a dead holder would never be reaped.
+    /// The earliest time at which any waiter has planned to ask for a full list. This time is kept
+    /// when that waiter gives up, and cleared when a list arrives or the silent members answer.
+    /// Otherwise, if every acquire were cancelled before its own planned time, no list would be
+    /// fetched, and a dead holder would never be reaped.
     pub(super) planned_at: Option<Instant>,
-    /// When a separate connection for the list last failed, or seemed to lead to a different server process than the waiters'
-    /// connections.
+    /// When a separate connection for the list last failed, or seemed to lead to a different server
+    /// process than the waiters' connections.
     pub(super) unreachable_at: Option<Instant>,
-    /// Since when a connection with held locks has waited for another connection to fetch the full list. It fetches the list
-    /// itself only after `HOLDERS_WAIT`, because the large reply could make the server end it, and so its holds.
+    /// Since when a connection with held locks has waited for another connection to fetch the full
+    /// list. It fetches the list itself only after `HOLDERS_WAIT`, because the large reply could
+    /// make the server end it, and so its holds.
     offered_at: Option<Instant>,
 }
 
@@ -117,9 +121,10 @@ impl ClientListCache {
         *self.planned_at.insert(self.planned_at.map_or(at, |earlier| earlier.min(at)))
     }
 
-    /// Decides whether a full list is fetched now, and if so, on which connection: a separate one, or the waiter's own. `holds`
-    /// says that locks are held on the waiter's connection. It then waits a moment for another to do the fetch, because the large
-    /// reply could overflow the server's buffer and so end the connection.
+    /// Decides whether a full list is fetched now, and if so, on which connection: a separate one,
+    /// or the waiter's own. `holds` says that locks are held on the waiter's connection. It then
+    /// waits a moment for another to do the fetch, because the large reply could overflow the
+    /// server's buffer and so end the connection.
     pub(super) fn begin_fetch(
         &mut self,
         demand: Demand,
@@ -146,8 +151,8 @@ impl ClientListCache {
         Some(via)
     }
 
-    /// Notes when the `CLIENT LIST` command is really sent. That is later than `begin_fetch` if the connection had to log in
-    /// first.
+    /// Notes when the `CLIENT LIST` command is really sent. That is later than `begin_fetch` if the
+    /// connection had to log in first.
     pub(super) fn note_sent(&mut self, now: Instant) {
         if let Some(fetch) = &mut self.fetch {
             fetch.since = fetch.since.max(now);
@@ -163,8 +168,8 @@ impl ClientListCache {
         self.latest = Some(Arc::new(CachedClientList { fetch, number, list }));
     }
 
-    /// Notes that the fetching connection has ended without a reply. If it never logged in, the server made no list, so the try
-    /// does not count against the rate limit.
+    /// Notes that the fetching connection has ended without a reply. If it never logged in, the
+    /// server made no list, so the try does not count against the rate limit.
     pub(super) fn abandon_fetch(&mut self, was_logged_in: bool) {
         if let Some(fetch) = self.fetch.take()
             && !was_logged_in

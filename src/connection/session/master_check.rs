@@ -1,12 +1,13 @@
-//! Finds out whether a URL without sentinels or a cluster leads to a new master, while the old master refuses to renew
-//! reservations for lack of replicas. A holder must not close its connection before that is certain, because only its
-//! subscription keeps out members that do not see reservations.
+//! Finds out whether a URL without sentinels or a cluster leads to a new master, while the old
+//! master refuses to renew reservations for lack of replicas. A holder must not close its
+//! connection before that is certain, because only its subscription keeps out members that do not
+//! see reservations.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-/// The first check comes after renewals were refused for the session timeout divided by this. So a brief refusal opens no
-/// connection.
+/// The first check comes after renewals were refused for the session timeout divided by this. So a
+/// brief refusal opens no connection.
 const FIRST_CHECK_PART: u32 = 8;
 /// The time between two checks is the session timeout divided by this.
 const SPACING_PART: u32 = 16;
@@ -14,9 +15,9 @@ const SPACING_PART: u32 = 16;
 /// A master that answers `NOREPLICAS` to a holder.
 pub(crate) struct RefusingMaster<'a> {
     pub(crate) replication_id: &'a str,
-    /// The time during which this master is known to have refused renewals and to have had `replication_id`. A different id that
-    /// is seen outside this time proves no failover, because a master also gets a new id when it creates or frees its replication
-    /// backlog.
+    /// The time during which this master is known to have refused renewals and to have had
+    /// `replication_id`. A different id that is seen outside this time proves no failover, because
+    /// a master also gets a new id when it creates or frees its replication backlog.
     pub(crate) during: RangeInclusive<Instant>,
 }
 
@@ -37,8 +38,9 @@ struct FoundMaster {
 }
 
 impl MasterCheck {
-    /// Whether the URL has led a new connection to another master than `own`, the one that refuses the holder's renewals. The two
-    /// must have shown different replication ids at the same time, because one master can also change its id.
+    /// Whether the URL has led a new connection to another master than `own`, the one that refuses
+    /// the holder's renewals. The two must have shown different replication ids at the same time,
+    /// because one master can also change its id.
     pub(crate) fn has_found_other(&self, own: &RefusingMaster<'_>) -> bool {
         self.found.as_ref().is_some_and(|found| {
             found.replication_id != own.replication_id
@@ -47,8 +49,8 @@ impl MasterCheck {
         })
     }
 
-    /// Returns `true` if a check is due for a holder with the session timeout `session`. The caller then has to run the check,
-    /// and to call [`end`](Self::end).
+    /// Returns `true` if a check is due for a holder with the session timeout `session`. The caller
+    /// then has to run the check, and to call [`end`](Self::end).
     pub(crate) fn begin(
         &mut self,
         own: &RefusingMaster<'_>,

@@ -1,14 +1,14 @@
 //! The state of one connection to the server, without its socket, mutex and clock.
 //!
-//! A [`Session`] receives a transport and the time as arguments, so that the simulator runs the same code as
-//! production. It has one [`channel`] for each lock. A channel has a [`membership`], which joins, waits or holds, and
-//! the [`request`]s that the membership serves.
+//! A [`Session`] receives a transport and the time as arguments, so that the simulator runs the
+//! same code as production. It has one [`channel`] for each lock. A channel has a [`membership`],
+//! which joins, waits or holds, and the [`request`]s that the membership serves.
 //!
-//! This folder may use `protocol`, and all of `redis` but `memory`. It starts no thread, locks no mutex and reads
-//! no clock. What it needs of its lock objects it asks their [`RequestListener`].
+//! This folder may use `protocol`, and all of `redis` but `memory`. It starts no thread, locks no
+//! mutex and reads no clock. What it needs of its lock objects it asks their [`RequestListener`].
 //!
-//! Start with `Session::process` in [`session`]: it writes, reads, and runs the timers. The operations of the locks are
-//! in [`attempts`].
+//! Start with `Session::process` in [`session`]: it writes, reads, and runs the timers. The
+//! operations of the locks are in [`attempts`].
 
 mod attempts;
 mod busy_locks;

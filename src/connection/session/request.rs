@@ -1,5 +1,5 @@
-//! The part of a membership that belongs to one acquire. It turns the outputs of its [`HoldMachine`] into commands and events, and
-//! decides nothing.
+//! The part of a membership that belongs to one acquire. It turns the outputs of its
+//! [`HoldMachine`] into commands and events, and decides nothing.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ pub(crate) struct Request {
     /// The next timer of the hold.
     pub(super) timer: Option<Instant>,
     since: Since,
-    /// How the server makes this request's fencing token: from a counter alone, or also from its clock. `None` without fencing.
+    /// How the server makes this request's fencing token: from a counter alone, or also from its
+    /// clock. `None` without fencing.
     tokens: Option<Box<Tokens>>,
     /// `None` without the option `reconnect`.
     reserved: Option<Box<Reserved>>,
@@ -40,7 +41,8 @@ pub(crate) struct Request {
     listing: Option<Box<BlockingEntries>>,
 }
 
-/// The listeners of requests that have ended. The caller drops them when it holds no mutex that they may need.
+/// The listeners of requests that have ended. The caller drops them when it holds no mutex that
+/// they may need.
 #[derive(Default)]
 pub(crate) struct Ended(Vec<Arc<dyn RequestListener>>);
 
@@ -62,10 +64,11 @@ struct Reserved {
     comeback: Option<Comeback>,
     /// The end of a new master's pause, before which the server makes no entry.
     pause_ends: Option<Instant>,
-    /// How many waiters are ahead, if that news is being held back from the acquire until the server has said whether it is in a
-    /// pause. See [`Request::tell_place`].
+    /// How many waiters are ahead, if that news is being held back from the acquire until the
+    /// server has said whether it is in a pause. See [`Request::tell_place`].
     untold_place: Option<usize>,
-    /// Whether the first claim waits for the reply to the join, because the join could not be sent at once.
+    /// Whether the first claim waits for the reply to the join, because the join could not be sent
+    /// at once.
     is_claim_put_off: bool,
 }
 
@@ -90,7 +93,8 @@ pub(super) struct MembershipView<'a> {
 /// When the request began to wait, or to hold.
 struct Since {
     at: Instant,
-    /// `at` in milliseconds since 1970. Computed on first use, because most acquires are never asked for it.
+    /// `at` in milliseconds since 1970. Computed on first use, because most acquires are never
+    /// asked for it.
     unix_ms: OnceCell<u64>,
 }
 
@@ -127,7 +131,8 @@ impl Request {
         }
     }
 
-    /// Gives the request the entry for its reservation. With `comeback`, the request is a holder that returns.
+    /// Gives the request the entry for its reservation. With `comeback`, the request is a holder
+    /// that returns.
     pub(crate) fn reserving(mut self, entry: Entry, comeback: Option<Comeback>) -> Self {
         if let Some(comeback) = comeback {
             self.since = Since::new(comeback.since);
@@ -146,8 +151,9 @@ impl Request {
         self.attempt
     }
 
-    /// Whether `next` can take over this request's membership. A fencing token that is on its way passes on too, so `next` must
-    /// want the same kind. With a reservation it would need a token from after its own claim.
+    /// Whether `next` can take over this request's membership. A fencing token that is on its way
+    /// passes on too, so `next` must want the same kind. With a reservation it would need a token
+    /// from after its own claim.
     pub(super) fn can_pass_to(&self, next: &Self) -> bool {
         let suits_token = self.tokens == next.tokens && self.entry().is_none();
         self.hold.can_pass_to(&next.hold) && (suits_token || !self.hold.awaits_token())
@@ -157,10 +163,12 @@ impl Request {
         self.reserved.as_ref().map(|reserved| &reserved.entry)
     }
 
-    /// Notes that the master has confirmed the request's entry. `term` identifies this master's time in office.
+    /// Notes that the master has confirmed the request's entry. `term` identifies this master's
+    /// time in office.
     pub(super) fn confirm_in(&mut self, term: &str) {
-        // Ignore a confirmation that arrives after the release was sent. The commands of the release were built from the `term`
-        // stored in the entry, so that value must not change afterwards.
+        // Ignore a confirmation that arrives after the release was sent. The commands of the
+        // release were built from the `term` stored in the entry, so that value must not change
+        // afterwards.
         if let Some(reserved) = &mut self.reserved
             && !self.hold.is_releasing()
         {
@@ -168,8 +176,8 @@ impl Request {
         }
     }
 
-    /// Notes that another client holds the lock at this master. From then on the request waits for that holder, and no longer for
-    /// the end of the master's pause.
+    /// Notes that another client holds the lock at this master. From then on the request waits for
+    /// that holder, and no longer for the end of the master's pause.
     pub(super) fn meet_holder(&mut self) {
         if let Some(reserved) = &mut self.reserved {
             reserved.pause_ends = None;
@@ -181,8 +189,9 @@ impl Request {
         self.reserved.as_ref()?.pause_ends
     }
 
-    /// Takes over what the request before this one on the same membership knows of a new master's pause. Otherwise a try that
-    /// queues behind this request would not hear of the pause, and would end as "locked" although nobody holds the lock.
+    /// Takes over what the request before this one on the same membership knows of a new master's
+    /// pause. Otherwise a try that queues behind this request would not hear of the pause, and
+    /// would end as "locked" although nobody holds the lock.
     pub(super) fn inherit_pause(&mut self, before: &Self) {
         if let Some(reserved) = &mut self.reserved {
             reserved.pause_ends = reserved.pause_ends.max(before.pause_ends());
@@ -204,9 +213,9 @@ impl Request {
             && self.pause_ends().is_none_or(|until| until <= now)
     }
 
-    /// Tells the acquire how many waiters come first. With `is_undecided`, the server has yet to say whether a new master pauses,
-    /// and the number is kept for later. Otherwise an acquire that does not wait would end as "locked" during a pause, although
-    /// possibly nobody holds the lock.
+    /// Tells the acquire how many waiters come first. With `is_undecided`, the server has yet to
+    /// say whether a new master pauses, and the number is kept for later. Otherwise an acquire that
+    /// does not wait would end as "locked" during a pause, although possibly nobody holds the lock.
     pub(super) fn tell_place(&mut self, ahead: usize, is_undecided: bool) {
         match &mut self.reserved {
             Some(reserved) if is_undecided => reserved.untold_place = Some(ahead),
@@ -271,7 +280,8 @@ impl Request {
         self.end(End::Lost, fault.reason, &fault.error);
     }
 
-    /// Reports that the server has refused to remove the reservation, so that another connection tries again.
+    /// Reports that the server has refused to remove the reservation, so that another connection
+    /// tries again.
     pub(super) fn not_unreserved(&mut self) {
         self.hold.not_unreserved();
         self.report_end(None);
@@ -400,7 +410,8 @@ impl Request {
         let (id, mode) = (membership.contender.id(), membership.contender.wants());
         let mut info = HolderInfo { db: Some(database), ..self.holder_info(now) };
         if self.hold.is_withheld() {
-            // Report the present time, and not the start of the wait: the hold begins only if this claim succeeds.
+            // Report the present time, and not the start of the wait: the hold begins only if this
+            // claim succeeds.
             info.since_ms = info.since_ms.map(|_| self.listener.unix_ms());
         }
         let answer = PongState { state: State::Held, holds: Some(mode), elected: None };
@@ -422,9 +433,9 @@ impl Request {
         claims.term.mutation = membership.contender.mutation();
         claims.ask_memory_policy(commands);
         claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, cx.now);
-        // A restart or a failover may have set the fencing counter back, so a returning holder raises it to its own token. Send
-        // that command with every claim: a server that refused an earlier claim, for example while it loaded its data, refused
-        // that command too.
+        // A restart or a failover may have set the fencing counter back, so a returning holder
+        // raises it to its own token. Send that command with every claim: a server that refused an
+        // earlier claim, for example while it loaded its data, refused that command too.
         if let Some((token, kind)) = comeback.and_then(|comeback| comeback.token) {
             commands.restore_token(names, token, kind);
         }
@@ -452,17 +463,20 @@ impl Request {
         let fault = self.fault(why);
         self.report_end(Some((fault.reason, &fault.error)));
         let ends_connection = match &self.reserved {
-            // A holder whose return has failed holds nothing through this connection, so the connection stays in use. Any other
-            // hold with a reservation ends the session. The socket then stays open but silent for the grace, so that the
-            // subscription keeps others out while the program stops its work.
+            // A holder whose return has failed holds nothing through this connection, so the
+            // connection stays in use. Any other hold with a reservation ends the session. The
+            // socket then stays open but silent for the grace, so that the subscription keeps
+            // others out while the program stops its work.
             Some(reserved) => reserved.comeback.is_none(),
-            // An unshared connection has to end, because nobody returns it to the pool after a failed attempt.
+            // An unshared connection has to end, because nobody returns it to the pool after a
+            // failed attempt.
             None => membership.contender.shared_id().is_none(),
         };
         ends_connection.then_some(fault)
     }
 
-    /// Reads one list of the entries that block the grant. After the last list, tells the acquire what it waits for.
+    /// Reads one list of the entries that block the grant. After the last list, tells the acquire
+    /// what it waits for.
     pub(super) fn listed(&mut self, entries: &[ListedEntry], wants: Mode, now: Instant) {
         let Some(listing) = &mut self.listing else { return };
         let blocks = |entry: &&ListedEntry| {

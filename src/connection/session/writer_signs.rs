@@ -1,4 +1,5 @@
-//! What a holder has heard of writers. Their pings show that they have come, but not that they are still there.
+//! What a holder has heard of writers. Their pings show that they have come, but not that they are
+//! still there.
 
 use std::time::{Duration, Instant};
 
@@ -7,12 +8,14 @@ use crate::protocol::{Asker, Mode, Ping, announced_in, is_liveness_check, longes
 /// What a connection knows of writers that wait for a lock that it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriterSign {
-    /// Assume that a writer waits, without asking the server, which could not count it. Either a writer has queued on this same
-    /// connection, or a foreign member has pinged lately, and those leave the lock channel between their attempts.
+    /// Assume that a writer waits, without asking the server, which could not count it. Either a
+    /// writer has queued on this same connection, or a foreign member has pinged lately, and those
+    /// leave the lock channel between their attempts.
     Waits,
     /// A writer has pinged at this time. Only the server can tell whether it has left since.
     Pinged(Instant),
-    /// Like `Pinged`, but only a writer in the line has pinged lately. Any writers on the lock channel hang, and must not be counted.
+    /// Like `Pinged`, but only a writer in the line has pinged lately. Any writers on the lock
+    /// channel hang, and must not be counted.
     PingedFromLine(Instant),
 }
 
@@ -20,24 +23,28 @@ pub(crate) enum WriterSign {
 #[derive(Default)]
 pub(super) struct WriterSigns {
     latest_writer: Option<Instant>,
-    /// When all writers on the lock channel count as dead, unless one pings again. The server goes on counting a writer that hangs.
+    /// When all writers on the lock channel count as dead, unless one pings again. The server goes
+    /// on counting a writer that hangs.
     writers_expire: Option<Instant>,
     /// When all writers in the line count as dead, unless another liveness check comes.
     line_expires: Option<Instant>,
-    /// A foreign member does not name its mode, and leaves the lock channel between two attempts. So it counts as a
-    /// waiting writer until this time.
+    /// A foreign member does not name its mode, and leaves the lock channel between two attempts.
+    /// So it counts as a waiting writer until this time.
     foreign_expires: Option<Instant>,
 }
 
 impl WriterSigns {
-    /// Notes a ping. A writer counts as waiting for twice `unavailable` after its ping, because the first waiter pings once in
-    /// that time. If the writer's id announces that it may be silent for longer, that longer time applies.
+    /// Notes a ping. A writer counts as waiting for twice `unavailable` after its ping, because the
+    /// first waiter pings once in that time. If the writer's id announces that it may be silent for
+    /// longer, that longer time applies.
     ///
-    /// A writer's brief ping does not count. It comes from a try, which the server may still count after it has returned, so that a
-    /// reader would give way to nobody. Or it comes from a visitor, which is behind the writers on the lock channel.
+    /// A writer's brief ping does not count. It comes from a try, which the server may still count
+    /// after it has returned, so that a reader would give way to nobody. Or it comes from a
+    /// visitor, which is behind the writers on the lock channel.
     ///
-    /// A writer in the line sends no pings but its liveness checks. They have to count, or readers would keep that writer out for
-    /// ever once all writers with seats hang. A check counts until the next one is due, and for `unavailable` more in case that is late.
+    /// A writer in the line sends no pings but its liveness checks. They have to count, or readers
+    /// would keep that writer out for ever once all writers with seats hang. A check counts until
+    /// the next one is due, and for `unavailable` more in case that is late.
     pub(super) fn note(&mut self, ping: &Ping, unavailable: Duration, now: Instant) {
         let silence = unavailable * 2;
         match ping.asker {

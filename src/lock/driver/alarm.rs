@@ -1,4 +1,5 @@
-//! A timer of the keep-alive thread that any thread can set. Setting it does nothing while it is not started.
+//! A timer of the keep-alive thread that any thread can set. Setting it does nothing while it is
+//! not started.
 
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -39,8 +40,8 @@ impl Alarm {
         }
     }
 
-    /// Polls the task again a little later. For a task that would otherwise block on a mutex of a suspended thread of the
-    /// program.
+    /// Polls the task again a little later. For a task that would otherwise block on a mutex of a
+    /// suspended thread of the program.
     pub(super) fn put_off(&self) {
         self.set(Some(Instant::now() + SUSPENDED_AFTER));
     }

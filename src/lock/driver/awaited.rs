@@ -11,8 +11,8 @@ use crate::base::options::Wait;
 use crate::lock::state::{HoldId, cancelled_error};
 use crate::protocol::Mode;
 
-/// Starts an acquire, and returns a future for its result. Dropping the future cancels the acquire at once, but does not release
-/// a lock that was granted already.
+/// Starts an acquire, and returns a future for its result. Dropping the future cancels the acquire
+/// at once, but does not release a lock that was granted already.
 pub(crate) fn start_async(
     core: Arc<dyn Lockable>,
     mode: Mode,
@@ -58,7 +58,8 @@ impl Sender {
 }
 
 impl Drop for Sender {
-    /// A lock that is closed drops its callbacks without calling them. The future would then wait forever.
+    /// A lock that is closed drops its callbacks without calling them. The future would then wait
+    /// forever.
     fn drop(&mut self) {
         self.send(Err(cancelled_error()));
     }

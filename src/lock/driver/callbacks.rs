@@ -1,8 +1,9 @@
 //! The program's callbacks. Once a callback has been removed, it is never called again.
 //!
-//! Dropping a callback runs code of the program, which must not happen on the keep-alive thread. So that thread keeps no
-//! reference to a callback after passing it to the callback thread. A closed lock keeps no callbacks either, because the
-//! keep-alive thread may be the one that drops the lock.
+//! Dropping a callback runs code of the program, which must not happen on the keep-alive thread. So
+//! that thread keeps no reference to a callback after passing it to the callback thread. A closed
+//! lock keeps no callbacks either, because the keep-alive thread may be the one that drops the
+//! lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, TryLockError};
@@ -55,8 +56,8 @@ impl<A> Default for CallbackSlot<A> {
 }
 
 impl<A: Send + 'static> CallbackSlot<A> {
-    /// Replaces the callback, and waits until the old one has returned. It is never called again. If a callback itself calls this
-    /// function, the old one can still be running afterwards.
+    /// Replaces the callback, and waits until the old one has returned. It is never called again.
+    /// If a callback itself calls this function, the old one can still be running afterwards.
     pub(crate) fn set(&self, call: Option<Closure<A>>) {
         self.replace(call.map(Callback::new).into_iter().collect()).wait();
     }
@@ -85,7 +86,8 @@ impl<A: Send + 'static> CallbackSlot<A> {
         lock(&self.current).retain(|other| !Arc::ptr_eq(other, callback));
     }
 
-    /// Starts the dispatch thread if there is a callback, so that [`fire`](Self::fire) needs no new thread.
+    /// Starts the dispatch thread if there is a callback, so that [`fire`](Self::fire) needs no new
+    /// thread.
     pub(crate) fn prepare(&self) {
         if !lock(&self.current).is_empty() {
             prepare_dispatch();
@@ -103,8 +105,8 @@ impl<A: Send + 'static> CallbackSlot<A> {
 pub(crate) struct Retired<A>(Vec<Arc<Callback<A>>>);
 
 impl<A> Retired<A> {
-    /// Waits until none of the callbacks is running. Does not wait where that would deadlock: inside the callback, or on a thread
-    /// that the callback waits for.
+    /// Waits until none of the callbacks is running. Does not wait where that would deadlock:
+    /// inside the callback, or on a thread that the callback waits for.
     pub(crate) fn wait(self) {
         for callback in self.0 {
             let is_running = matches!(callback.call.try_lock(), Err(TryLockError::WouldBlock));

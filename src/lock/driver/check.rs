@@ -45,7 +45,8 @@ impl LockCore {
     pub(super) fn finish_check(&self, check: &Check, caller: Caller) -> Progress {
         let mut inner = self.inner();
         loop {
-            // Apply `hold_at_most` here too. If the keep-alive thread is late, the check would confirm a hold that has expired.
+            // Apply `hold_at_most` here too. If the keep-alive thread is late, the check would
+            // confirm a hold that has expired.
             if inner.machine.has_reached_limit(now()) {
                 self.change(&mut inner, Machine::expire);
             }

@@ -1,6 +1,7 @@
-//! A queue of events that the application fetches. It replaces callbacks for programs with an event loop, and for
-//! languages that cannot run callbacks on foreign threads.
-//! Beyond 4096 events it keeps only the latest result of each kind and the latest loss of each lock, and counts the other events.
+//! A queue of events that the application fetches. It replaces callbacks for programs with an event
+//! loop, and for languages that cannot run callbacks on foreign threads. Beyond 4096 events it
+//! keeps only the latest result of each kind and the latest loss of each lock, and counts the other
+//! events.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
@@ -18,8 +19,8 @@ use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::redis::transport::await_descriptor;
 
-/// The number of events at which the queue is full. Beyond it, the queue still keeps the latest result of an acquire
-/// and the latest loss of each lock.
+/// The number of events at which the queue is full. Beyond it, the queue still keeps the latest
+/// result of an acquire and the latest loss of each lock.
 pub const MAX_EVENTS: usize = 4096;
 
 /// An event of a client or a lock.
@@ -42,13 +43,15 @@ pub enum EventKind {
     Acquired(Result<()>),
     /// A held lock is lost. If an event reports the grant, that event comes first.
     Lost(Loss),
-    /// An acquire of this lock has ended the connection of a silent member. The text is the member's id, if it is
-    /// known.
+    /// An acquire of this lock has ended the connection of a silent member. The text is the
+    /// member's id, if it is known.
     Reaped(Option<String>),
-    /// An acquire has a problem with the server and continues. Reported once for each kind of problem.
+    /// An acquire has a problem with the server and continues. Reported once for each kind of
+    /// problem.
     Trouble(Error),
-    /// This number of `Reaped` and `Trouble` events was dropped, because the queue was full. A result or a loss is dropped only
-    /// if the program acquires the lock again without fetching it, and a later one of that lock replaces it.
+    /// This number of `Reaped` and `Trouble` events was dropped, because the queue was full. A
+    /// result or a loss is dropped only if the program acquires the lock again without fetching it,
+    /// and a later one of that lock replaces it.
     Overflow(u64),
     /// A line of the log. Only the queue that the C interface has for the log gets these.
     #[doc(hidden)]
@@ -61,7 +64,8 @@ pub enum EventKind {
     Released(u64, Result<()>),
 }
 
-/// The events of a client and its locks. The queue exists only after the application has asked for it.
+/// The events of a client and its locks. The queue exists only after the application has asked for
+/// it.
 #[derive(Debug, Default)]
 pub(crate) struct EventQueue(OnceBox<Events>);
 
@@ -130,7 +134,8 @@ impl QueuedEvents {
     }
 }
 
-/// The kind of an event, and its lock. The lock's tag would not do here, because the program may give several locks the same one.
+/// The kind of an event, and its lock. The lock's tag would not do here, because the program may
+/// give several locks the same one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Result(LockAddress),
@@ -155,8 +160,9 @@ impl Topic {
     }
 }
 
-/// The events that did not fit into the queue, in order. For each lock, only the latest event of each kind (`Topic`) is kept.
-/// Events that change no lock's state, such as log lines, are dropped and counted. So the number of locks bounds the size.
+/// The events that did not fit into the queue, in order. For each lock, only the latest event of
+/// each kind (`Topic`) is kept. Events that change no lock's state, such as log lines, are dropped
+/// and counted. So the number of locks bounds the size.
 #[derive(Debug, Default)]
 struct EventBacklog {
     by_position: BTreeMap<u64, (Topic, Event)>,
@@ -201,7 +207,8 @@ impl EventBacklog {
     }
 }
 
-/// Identifies a lock object by the address of its `closed` flag. Closing removes its events, before the address can be reused.
+/// Identifies a lock object by the address of its `closed` flag. Closing removes its events, before
+/// the address can be reused.
 type LockAddress = usize;
 
 impl Events {
@@ -223,7 +230,8 @@ impl Events {
         self.reader.as_raw_fd()
     }
 
-    /// Adds an event, unless its lock is closed. So no event of a lock comes after [`forget`](Self::forget).
+    /// Adds an event, unless its lock is closed. So no event of a lock comes after
+    /// [`forget`](Self::forget).
     pub(crate) fn push(&self, event: Event, lock_closed: &AtomicBool) {
         let mut queue = lock(&self.queue);
         if queue.closed || lock_closed.load(Ordering::Acquire) {
@@ -235,7 +243,8 @@ impl Events {
         }
     }
 
-    /// Waits for the next event. `None` if none comes before the given time. Fails if the client is freed.
+    /// Waits for the next event. `None` if none comes before the given time. Fails if the client is
+    /// freed.
     pub(crate) fn next(&self, until: Option<Instant>) -> Result<Option<Event>> {
         loop {
             let mut queue = lock(&self.queue);
@@ -272,8 +281,8 @@ impl Events {
         self.raise();
     }
 
-    // `raise` makes the pipe readable, and `lower_if` empties it. Both can ignore errors: the pipe never has more than a few
-    // bytes, and a read finds a byte or nothing.
+    // `raise` makes the pipe readable, and `lower_if` empties it. Both can ignore errors: the pipe
+    // never has more than a few bytes, and a read finds a byte or nothing.
     fn raise(&self) {
         let _ = (&self.writer).write(&[1]);
     }

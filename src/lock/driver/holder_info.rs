@@ -10,7 +10,8 @@ use crate::protocol::wire::HolderInfo;
 
 static HOST: OnceBox<Arc<str>> = OnceBox::new();
 
-/// The host, process id and label that observers see. `None` without `disclose`. The session adds the time, which changes.
+/// The host, process id and label that observers see. `None` without `disclose`. The session adds
+/// the time, which changes.
 pub(crate) fn of(options: &LockOptions) -> Option<HolderInfo> {
     options.disclose.then(|| HolderInfo {
         host: Some(HOST.get_or_init(|| Box::new(host_name())).clone()),
@@ -20,7 +21,8 @@ pub(crate) fn of(options: &LockOptions) -> Option<HolderInfo> {
     })
 }
 
-/// The id of this process. It is cached, because the system call would cost about as much as the rest of `of`.
+/// The id of this process. It is cached, because the system call would cost about as much as the
+/// rest of `of`.
 fn pid() -> Option<u64> {
     static PID: PerProcess<u64> = PerProcess::new();
     let made = PID.get_or_make(|_| true, || Ok(std::process::id().into()));

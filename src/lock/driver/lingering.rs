@@ -1,5 +1,5 @@
-//! The locks of a client that linger: they stay on the lock channel after their release, until their periods end. Nothing else
-//! keeps out clients that do not know periods.
+//! The locks of a client that linger: they stay on the lock channel after their release, until
+//! their periods end. Nothing else keeps out clients that do not know periods.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
@@ -8,12 +8,12 @@ use super::lock_core::LockCore;
 use crate::base::mutex::lock;
 use crate::base::pruning::push_weak;
 
-/// How many lingering locks of a client may have connections of their own. Further ones share a connection, so that many periods
-/// cannot use up the file descriptors.
+/// How many lingering locks of a client may have connections of their own. Further ones share a
+/// connection, so that many periods cannot use up the file descriptors.
 const OWN_CONNECTIONS: usize = 8;
 
-/// The client and its lock objects with `hold_at_least` own this list. When the last owner is dropped, the lingering members
-/// leave, and only the server's entries keep the periods.
+/// The client and its lock objects with `hold_at_least` own this list. When the last owner is
+/// dropped, the lingering members leave, and only the server's entries keep the periods.
 #[derive(Default)]
 pub(crate) struct LingeringLocks(Mutex<Locks>);
 

@@ -1,4 +1,5 @@
-//! The operations that a single lock and a [`Composite`](super::Composite) each implement in their own way.
+//! The operations that a single lock and a [`Composite`](super::Composite) each implement in their
+//! own way.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,7 +15,8 @@ use crate::lock::state::{HoldId, Release};
 use crate::protocol::Mode;
 use crate::protocol::hold::Certainty;
 
-/// The work behind [`Lock`](crate::Lock), which documents it. The argument `only` limits a function to one hold.
+/// The work behind [`Lock`](crate::Lock), which documents it. The argument `only` limits a function
+/// to one hold.
 pub(crate) trait Lockable: Send + Sync + 'static {
     fn handle(&self) -> &Handle;
 
@@ -25,24 +27,25 @@ pub(crate) trait Lockable: Send + Sync + 'static {
         wait: Wait,
         done: Option<AcquiredCallback>,
     ) -> Result<HoldId>;
-    /// Like `start`, but a single lock first tries on the calling thread. Returns `true` if the lock is held already. Otherwise
-    /// the event queue gets the result.
+    /// Like `start`, but a single lock first tries on the calling thread. Returns `true` if the
+    /// lock is held already. Otherwise the event queue gets the result.
     fn start_here(self: Arc<Self>, mode: Mode, wait: Wait) -> Result<bool> {
         self.start(mode, wait, None).map(|_| false)
     }
-    /// Cancels the acquire. If `only` names an acquire that `start` has begun, that acquire is over when this call returns. It
-    /// may have got the lock before the cancel.
+    /// Cancels the acquire. If `only` names an acquire that `start` has begun, that acquire is over
+    /// when this call returns. It may have got the lock before the cancel.
     fn cancel(&self, only: Option<HoldId>);
 
-    /// How long ago the server last confirmed the hold, and for how much longer the program can rely on it. `None` if the lock is
-    /// not held. Does not wait.
+    /// How long ago the server last confirmed the hold, and for how much longer the program can
+    /// rely on it. `None` if the lock is not held. Does not wait.
     fn certainty(&self) -> Option<Certainty>;
-    /// Asks the server whether the lock is held, and waits until this time. Without a time, asks only if the hold is in doubt.
+    /// Asks the server whether the lock is held, and waits until this time. Without a time, asks
+    /// only if the hold is in doubt.
     fn check(self: Arc<Self>, until: Option<Instant>) -> Operation;
     /// The single locks of the hold. Without a hold, all single locks that the object has built.
     fn parts(&self) -> Vec<Arc<LockCore>>;
-    /// Registers the object's single locks, including those that are built later, in the client's list of locks that may stay on
-    /// their lock channels for a period after their release.
+    /// Registers the object's single locks, including those that are built later, in the client's
+    /// list of locks that may stay on their lock channels for a period after their release.
     fn report_parts_to(&self, lingering: &Arc<LingeringLocks>) {
         for part in &self.parts() {
             lingering.add(part);
@@ -53,21 +56,23 @@ pub(crate) trait Lockable: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Removes the periods of a grant whose job has not started, and returns whether it had any. Without `only`, the lock has to
-    /// be held or lost. A reader's period stays, because other readers may rely on the same period.
+    /// Removes the periods of a grant whose job has not started, and returns whether it had any.
+    /// Without `only`, the lock has to be held or lost. A reader's period stays, because other
+    /// readers may rely on the same period.
     fn give_period_back(&self, only: Option<HoldId>) -> bool;
     fn release(self: Arc<Self>, only: Option<HoldId>, how: Release) -> Operation {
         let is_other = only.is_some_and(|hold| hold != self.handle().latest_hold());
         if how == Release::Abandon || is_other || self.handle().options.hold_at_least.is_zero() {
             return self.end_hold(only, how);
         }
-        // The reply to leaving the lock channel normally proves that the lock was held until the release. A lock with a period
-        // stays on the channel and gets no such reply, so check first that it is still held.
+        // The reply to leaving the lock channel normally proves that the lock was held until the
+        // release. A lock with a period stays on the channel and gets no such reply, so check first
+        // that it is still held.
         let parts = self.parts();
         let lingering =
             parts.iter().filter(|core| core.inner().machine.lingers_until(now()).is_some());
-        // A confirmed release always asks the server whether the lock is still held. Other releases ask only if the server's
-        // latest confirmation is too old to prove that.
+        // A confirmed release always asks the server whether the lock is still held. Other releases
+        // ask only if the server's latest confirmation is too old to prove that.
         let checks = match how {
             Release::Confirmed(until) => Operation::checks(lingering, Some(until)),
             Release::Unconfirmed => {

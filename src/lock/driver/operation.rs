@@ -1,5 +1,5 @@
-//! A verification or a release that may still wait for the server. Its caller can wait for the result, or leave that to the
-//! keep-alive thread. Both take the same steps.
+//! A verification or a release that may still wait for the server. Its caller can wait for the
+//! result, or leave that to the keep-alive thread. Both take the same steps.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
@@ -39,7 +39,8 @@ impl From<Result<()>> for Operation {
 }
 
 impl Operation {
-    /// Calls `begin` for all these locks before it waits for any. `begin` returns `None` if there is nothing to wait for.
+    /// Calls `begin` for all these locks before it waits for any. `begin` returns `None` if there
+    /// is nothing to wait for.
     pub(super) fn on_all<'a>(
         cores: impl IntoIterator<Item = &'a Arc<LockCore>>,
         begin: impl Fn(&LockCore) -> Result<Option<Awaited>>,
@@ -63,13 +64,15 @@ impl Operation {
         Self::on_all(cores, |core| Ok(Some(Awaited::Check(core.begin_check(until)?))))
     }
 
-    /// Waits until these locks have removed their reservations and unused periods. Fails if one may stay.
+    /// Waits until these locks have removed their reservations and unused periods. Fails if one may
+    /// stay.
     pub(crate) fn removals(cores: &[Arc<LockCore>]) -> Self {
         let until = Instant::now() + REMOVAL_PATIENCE;
         Self::on_all(cores, |_| Ok(Some(Awaited::Removals { until })))
     }
 
-    /// Adds a step that gets this operation's result. `next` can run on the keep-alive thread, so it must not block.
+    /// Adds a step that gets this operation's result. `next` can run on the keep-alive thread, so
+    /// it must not block.
     pub(crate) fn then(mut self, next: impl FnOnce(Result<()>) -> Self + Send + 'static) -> Self {
         if self.awaited.is_empty() {
             return next(self.outcome);
@@ -96,7 +99,8 @@ impl Operation {
         self.outcome
     }
 
-    /// Returns the result if it is known at once. Otherwise `report` gets it on the keep-alive thread.
+    /// Returns the result if it is known at once. Otherwise `report` gets it on the keep-alive
+    /// thread.
     pub(crate) fn start(
         mut self,
         report: impl FnOnce(Result<()>) + Send + 'static,
@@ -129,7 +133,8 @@ impl Operation {
             Some((core, Awaited::Check(check))) if self.outcome.is_ok() => {
                 core.finish_check(check, caller)
             }
-            // Releases and removals have to finish even after another lock's error. Only checks are skipped then.
+            // Releases and removals have to finish even after another lock's error. Only checks are
+            // skipped then.
             Some((core, Awaited::Release(job))) => drive(core, *job, caller),
             Some((core, Awaited::Removals { until })) => core.await_removals(*until, caller),
             _ => Progress::Ended(Ok(())),
@@ -150,14 +155,16 @@ impl Operation {
 /// An operation on the keep-alive thread. Each has its own timer, so none waits for another.
 struct Started {
     alarm: Arc<Alarm>,
-    /// The running operation and the callback for its result. `None` once the result has been reported.
+    /// The running operation and the callback for its result. `None` once the result has been
+    /// reported.
     state: Mutex<Option<State>>,
 }
 
 struct State {
     operation: Operation,
     report: Box<dyn FnOnce(Result<()>) + Send>,
-    /// The lock that was last told to wake this operation, so that it is not told again at each poll.
+    /// The lock that was last told to wake this operation, so that it is not told again at each
+    /// poll.
     watched: Weak<LockCore>,
 }
 
@@ -171,7 +178,8 @@ impl Started {
 
 impl Task for Started {
     fn poll(&self) {
-        // Clear the timer before reading the locks. Clearing it afterwards would drop the wake-up of a change in between.
+        // Clear the timer before reading the locks. Clearing it afterwards would drop the wake-up
+        // of a change in between.
         self.alarm.set(None);
         let mut state = lock(&self.state);
         let Some(State { operation, watched, .. }) = &mut *state else { return };

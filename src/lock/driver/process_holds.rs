@@ -1,4 +1,5 @@
-//! The holds of all clients of this process, so that an error can say when the process has waited for itself.
+//! The holds of all clients of this process, so that an error can say when the process has waited
+//! for itself.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -9,7 +10,8 @@ use crate::base::mutex::lock;
 use crate::lock::state::{HoldId, THIS_PROCESS};
 use crate::redis::transport::Address;
 
-/// The hash of the lock channel, and the hold. Hashing saves copying the name at each grant; a collision only changes a message.
+/// The hash of the lock channel, and the hold. Hashing saves copying the name at each grant; a
+/// collision only changes a message.
 type HoldKey = (u64, HoldId);
 
 static HOLDS: PerProcess<Mutex<BTreeMap<HoldKey, Address>>> = PerProcess::new();

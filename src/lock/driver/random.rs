@@ -12,14 +12,16 @@ use crate::lock::state::Arrival;
 /// How many numbers to get from the system at once.
 const BLOCK: usize = 64;
 
-/// Random numbers that no id has used yet. A forked child gets its own, or it would make the same ids as its parent.
+/// Random numbers that no id has used yet. A forked child gets its own, or it would make the same
+/// ids as its parent.
 static UNUSED: PerProcess<Mutex<Vec<u64>>> = PerProcess::new();
 
 pub(super) fn clock() -> Arrival {
     Arrival::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-/// The time of day. Always later than all earlier results in this process, even if the clock was set back.
+/// The time of day. Always later than all earlier results in this process, even if the clock was
+/// set back.
 pub(super) fn arrival() -> Arrival {
     static LATEST: AtomicU64 = AtomicU64::new(0);
     let now = clock().0;

@@ -1,5 +1,5 @@
-//! A single lock as a lock object. Most functions begin a `Job` of its state machine, such as an acquire or a release, and then
-//! either carry it out or leave it to the keep-alive thread.
+//! A single lock as a lock object. Most functions begin a `Job` of its state machine, such as an
+//! acquire or a release, and then either carry it out or leave it to the keep-alive thread.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -25,7 +25,8 @@ use crate::protocol::{Mode, StoredEntry};
 use crate::runtime::uptime;
 
 impl LockCore {
-    /// Begins an acquire, which the caller has to drive. Fails if the lock object is closed or in use.
+    /// Begins an acquire, which the caller has to drive. Fails if the lock object is closed or in
+    /// use.
     pub(super) fn begin(&self, mode: Mode, wait: Wait) -> Result<HoldId> {
         let login_facts = self.pool.target().learned();
         let login_retry = self.pool.credentials().begin();
@@ -33,9 +34,10 @@ impl LockCore {
         let mut inner = self.inner();
         let hold = self.handle.begin(wait, |hold, wait| {
             let mut contention = self.pool.busy_locks.contention(self.names.channel(), uptime);
-            // `crowd` says that the lock was crowded a moment ago. An acquire that does not wait then only asks the holder, and
-            // may give up without joining the lock channel. The parts of a lock set or a semaphore must not do that: competing
-            // sets and semaphores notice each other only by joining.
+            // `crowd` says that the lock was crowded a moment ago. An acquire that does not wait
+            // then only asks the holder, and may give up without joining the lock channel. The
+            // parts of a lock set or a semaphore must not do that: competing sets and semaphores
+            // notice each other only by joining.
             contention.crowd &= !self.handle.is_part();
             inner.machine.expect(contention);
             inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())
@@ -46,7 +48,8 @@ impl LockCore {
         Ok(hold)
     }
 
-    /// Hands an acquire over to the keep-alive thread. Returns `false` if the lock was granted meanwhile.
+    /// Hands an acquire over to the keep-alive thread. Returns `false` if the lock was granted
+    /// meanwhile.
     pub(super) fn leave_to_keep_alive(
         self: &Arc<Self>,
         hold: HoldId,
@@ -68,7 +71,8 @@ impl LockCore {
         Ok(true)
     }
 
-    /// Turns a grant into `Cancelled` if another thread has closed the lock object meanwhile, which has released the hold.
+    /// Turns a grant into `Cancelled` if another thread has closed the lock object meanwhile, which
+    /// has released the hold.
     fn unless_closed(&self, hold: HoldId) -> Result<()> {
         if !self.handle.is_closed() {
             return Ok(());
@@ -77,7 +81,8 @@ impl LockCore {
         Err(cancelled_error())
     }
 
-    /// Ends the hold for the program, and sends the release. Returns what to wait for, if the server still has to answer.
+    /// Ends the hold for the program, and sends the release. Returns what to wait for, if the
+    /// server still has to answer.
     pub(super) fn send_release(
         &self,
         only: Option<HoldId>,
@@ -167,8 +172,9 @@ impl Lockable for LockCore {
 
 /// What a hold has on the server beside its subscription: its period, and its reservation.
 impl LockCore {
-    /// Begins a period of this length, unless the hold has one. Returns the server's answer, or `None` if that has not come yet.
-    /// With `defers_release`, the member stays on the lock channel until the period ends.
+    /// Begins a period of this length, unless the hold has one. Returns the server's answer, or
+    /// `None` if that has not come yet. With `defers_release`, the member stays on the lock channel
+    /// until the period ends.
     pub(crate) fn begin_period(&self, span: Duration, defers_release: bool) -> Option<Storage> {
         let mut inner = self.inner();
         let action =
@@ -181,8 +187,8 @@ impl LockCore {
         storage
     }
 
-    /// Removes the period of a grant whose job has not started, and returns whether it had one. This is
-    /// [`Lockable::give_period_back`] for a single lock.
+    /// Removes the period of a grant whose job has not started, and returns whether it had one.
+    /// This is [`Lockable::give_period_back`] for a single lock.
     pub(super) fn remove_period(&self, only: Option<HoldId>) -> bool {
         let removal =
             self.change(&mut self.inner(), |machine, now| machine.give_period_back(only, now));
@@ -213,8 +219,8 @@ impl LockCore {
         });
     }
 
-    /// Waits until the lock's old reservations and unused periods are removed. It polls, so that ordinary releases need not wake
-    /// anybody.
+    /// Waits until the lock's old reservations and unused periods are removed. It polls, so that
+    /// ordinary releases need not wake anybody.
     pub(super) fn await_removals(&self, until: Instant, caller: Caller) -> Progress {
         while self.inner().machine.is_removing() {
             if until < Instant::now() {
@@ -237,7 +243,8 @@ impl LockCore {
         Some(StoredEntry { channel, mode: entry.mode, holder, is_period: false })
     }
 
-    /// Lets the members of lost holds leave the lock channel now, without waiting for the rest of their grace.
+    /// Lets the members of lost holds leave the lock channel now, without waiting for the rest of
+    /// their grace.
     pub(crate) fn end_grace(&self) {
         self.change(&mut self.inner(), |machine, now| machine.end_grace(now.instant));
     }
@@ -250,16 +257,17 @@ impl LockCore {
 
 /// What a reader can find out about writers.
 impl LockCore {
-    /// Whether a writer waits for the lock. Asks the server only if a writer has pinged since the server last counted no writer.
-    /// Without an answer within `timeout`, that writer may still wait, so the result is `true`.
+    /// Whether a writer waits for the lock. Asks the server only if a writer has pinged since the
+    /// server last counted no writer. Without an answer within `timeout`, that writer may still
+    /// wait, so the result is `true`.
     pub(crate) fn writer_waits(&self, timeout: Duration) -> bool {
         let inner = self.inner();
         let connection = inner.machine.held().ok().and(inner.machine.connection().cloned());
         let no_writer_at = inner.no_writer_at;
         drop(inner);
         let Some(connection) = connection else { return false };
-        // Read the clock before the sign. Otherwise a writer that pings in between could be missed by a count of only the line, and
-        // its ping would still pass for older than that count.
+        // Read the clock before the sign. Otherwise a writer that pings in between could be missed
+        // by a count of only the line, and its ping would still pass for older than that count.
         let asked = Instant::now();
         let (writers, line) = (self.names.mode_channel(Mode::Exclusive), self.names.line());
         let (pinged_at, channels) = match connection.writer_sign(&self.names) {
@@ -279,7 +287,8 @@ impl LockCore {
         waits
     }
 
-    /// Whether the server counts a subscriber on any of the channels that `count` names. `None` without an answer.
+    /// Whether the server counts a subscriber on any of the channels that `count` names. `None`
+    /// without an answer.
     fn counts_writers(
         &self,
         connection: &Connection,

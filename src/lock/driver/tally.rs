@@ -1,5 +1,6 @@
 //! What a lock object adds to the counters of its client: one outcome for each call of the program.
-//! The parts of a composite only tell its tally that they have waited, or are away. Otherwise one call would count several times.
+//! The parts of a composite only tell its tally that they have waited, or are away. Otherwise one
+//! call would count several times.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -9,11 +10,12 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::stats::Counters;
 
-/// What one lock object adds to its client's statistics. A semaphore or a set has one tally, which its inner locks share, so
-/// that one acquire of the program counts once.
+/// What one lock object adds to its client's statistics. A semaphore or a set has one tally, which
+/// its inner locks share, so that one acquire of the program counts once.
 ///
-/// A binding can let several threads take turns at one lock object. A thread that waits for its turn has not called the library
-/// yet, and may never do so. So the binding reports it here, as a "caller".
+/// A binding can let several threads take turns at one lock object. A thread that waits for its
+/// turn has not called the library yet, and may never do so. So the binding reports it here, as a
+/// "caller".
 pub(crate) struct Tally {
     counters: Arc<Counters>,
     state: Mutex<State>,
@@ -24,7 +26,8 @@ struct State {
     /// How many threads of a binding wait for their turn at this lock object.
     callers: u64,
     is_closed: bool,
-    /// How long the thread that makes the next acquire has waited, inside its binding, for its turn at this lock object.
+    /// How long the thread that makes the next acquire has waited, inside its binding, for its turn
+    /// at this lock object.
     turn: Option<Duration>,
     /// The program's own deadline for the next acquire.
     deadline: Option<Instant>,
@@ -68,7 +71,8 @@ impl Tally {
         self.counters.begins();
     }
 
-    /// Notes that a single lock has waited for others. `is_hand_over` is `None` if that lock was not granted.
+    /// Notes that a single lock has waited for others. `is_hand_over` is `None` if that lock was
+    /// not granted.
     pub(super) fn note_wait(&self, is_hand_over: Option<bool>) {
         if let Some(acquire) = &mut lock(&self.state).acquire {
             acquire.has_waited = true;
@@ -76,14 +80,16 @@ impl Tally {
         }
     }
 
-    /// Makes a cancel of the present acquire count as a timeout, for a binding that enforces the timeout by cancelling.
+    /// Makes a cancel of the present acquire count as a timeout, for a binding that enforces the
+    /// timeout by cancelling.
     pub(crate) fn note_overdue(&self) {
         if let Some(acquire) = &mut lock(&self.state).acquire {
             acquire.is_overdue = true;
         }
     }
 
-    /// Makes a passing failure of the next acquire count as a timeout, if it comes after the program's own deadline.
+    /// Makes a passing failure of the next acquire count as a timeout, if it comes after the
+    /// program's own deadline.
     pub(crate) fn note_deadline(&self, deadline: Instant) {
         lock(&self.state).deadline = Some(deadline);
     }
@@ -112,8 +118,8 @@ impl Tally {
         }
     }
 
-    /// The error that keeps the object's acquires from using the server at present, if there is one, and since when they have
-    /// had no answer.
+    /// The error that keeps the object's acquires from using the server at present, if there is
+    /// one, and since when they have had no answer.
     pub(crate) fn outage(&self) -> Option<(Error, Instant)> {
         lock(&self.state).unanswered.as_ref()?.outage(Instant::now())
     }
@@ -157,8 +163,8 @@ impl Tally {
         lock(&self.state).away += 1;
     }
 
-    /// Notes that a lock that was away has returned, or is no longer held. A composite counts one return, when its last part is
-    /// back.
+    /// Notes that a lock that was away has returned, or is no longer held. A composite counts one
+    /// return, when its last part is back.
     pub(super) fn end_away(&self, has_returned: bool) {
         let mut state = lock(&self.state);
         state.away -= 1;
@@ -176,8 +182,9 @@ impl Tally {
         }
     }
 
-    /// A language binding can let its threads wait for each other to use one lock object. Notes that such a thread has finished
-    /// waiting, and starts its acquire next. The statistics count both as one acquire, and add their times.
+    /// A language binding can let its threads wait for each other to use one lock object. Notes
+    /// that such a thread has finished waiting, and starts its acquire next. The statistics count
+    /// both as one acquire, and add their times.
     pub(crate) fn caller_has_turn(&self, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {
@@ -187,8 +194,8 @@ impl Tally {
         }
     }
 
-    /// Counts a call that gave up before its acquire began. In a language binding, threads queue for the use of one lock object,
-    /// and this thread has stopped waiting there.
+    /// Counts a call that gave up before its acquire began. In a language binding, threads queue
+    /// for the use of one lock object, and this thread has stopped waiting there.
     pub(crate) fn caller_ends(&self, status: Status, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {
@@ -197,8 +204,8 @@ impl Tally {
         }
     }
 
-    /// Counts all of a binding's threads that still wait for their turn as cancelled: after the close, the binding cannot report
-    /// how their waits end.
+    /// Counts all of a binding's threads that still wait for their turn as cancelled: after the
+    /// close, the binding cannot report how their waits end.
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);
         state.is_closed = true;

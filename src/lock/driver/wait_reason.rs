@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// A reason for a wait, which the `portalock` command prints. It is not an `Event`, since programs expect no new kinds of those.
+/// A reason for a wait, which the `portalock` command prints. It is not an `Event`, since programs
+/// expect no new kinds of those.
 #[derive(Clone, Copy, Debug)]
 pub enum WaitReason<'a> {
     /// A new master pauses for this time. A client reports each pause once.

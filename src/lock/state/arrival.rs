@@ -28,7 +28,8 @@ impl Arrival {
         Self(whole | part)
     }
 
-    /// The id of a member: a UUIDv7 for this time. It also encodes the hold's timeouts, and whether it can have a reservation.
+    /// The id of a member: a UUIDv7 for this time. It also encodes the hold's timeouts, and whether
+    /// it can have a reservation.
     pub(crate) fn id(self, random: u64, kind: HoldKind) -> HolderId {
         HolderId(kind.announce_in(self.uuid(random)))
     }

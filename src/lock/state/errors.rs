@@ -1,4 +1,5 @@
-//! The errors for a lock object in the wrong state, and for a server that cannot grant the lock yet.
+//! The errors for a lock object in the wrong state, and for a server that cannot grant the lock
+//! yet.
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ pub fn pause_error(left: Duration, may_be_fixed: bool) -> Error {
     Error::new(Status::Server, text)
 }
 
-/// The end of a message about a pause. `may_be_fixed` says that the URL names one server, and lacks `fixed_server`.
+/// The end of a message about a pause. `may_be_fixed` says that the URL names one server, and lacks
+/// `fixed_server`.
 pub(crate) fn pause_hint(may_be_fixed: bool) -> &'static str {
     const HINT: &str = "; if this address always leads to one server without replicas or sentinels, add fixed_server=yes to the URL";
     if may_be_fixed { HINT } else { "" }

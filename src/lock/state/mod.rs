@@ -1,5 +1,5 @@
-//! The life of one lock object, as a state machine without I/O, mutex or clock. The library and the simulator drive the
-//! same code.
+//! The life of one lock object, as a state machine without I/O, mutex or clock. The library and the
+//! simulator drive the same code.
 //!
 //! ```text
 //!                     +------------------ pause is over ------------------+
@@ -13,11 +13,12 @@
 //!   +--- release --- lost <-----------------------+-------------------------------+
 //! ```
 //!
-//! A timeout, a cancel or a lasting error leads from an acquire back to idle. After a close, no grant counts. Only a lock with
-//! `reconnect` is suspended, and it can be released like a held one. A lost lock can be acquired again without a release.
+//! A timeout, a cancel or a lasting error leads from an acquire back to idle. After a close, no
+//! grant counts. Only a lock with `reconnect` is suspended, and it can be released like a held one.
+//! A lost lock can be acquired again without a release.
 //!
-//! This folder may use types of `connection::session` and `protocol`. Start with `io`, then read `lock`.
-//! `wait_status` says why an acquire waits.
+//! This folder may use types of `connection::session` and `protocol`. Start with `io`, then read
+//! `lock`. `wait_status` says why an acquire waits.
 
 mod acquire;
 mod arrival;

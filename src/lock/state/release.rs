@@ -1,4 +1,5 @@
-//! The end of a hold: whether to ask the server, how long to wait for it, and memberships that outlast their holds.
+//! The end of a hold: whether to ask the server, how long to wait for it, and memberships that
+//! outlast their holds.
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +13,15 @@ use crate::protocol::hold::Storage;
 /// How the program ends a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// Does not wait for the server, and nobody needs the result, as when a lock is closed. The period of `hold_at_least` can
-    /// still be removed afterwards, if the program has not done its work.
+    /// Does not wait for the server, and nobody needs the result, as when a lock is closed. The
+    /// period of `hold_at_least` can still be removed afterwards, if the program has not done its
+    /// work.
     Abandon,
-    /// Does not wait for the server. The program has done its work under the lock, so a period of `hold_at_least` stays and
-    /// cannot be given back.
+    /// Does not wait for the server. The program has done its work under the lock, so a period of
+    /// `hold_at_least` stays and cannot be given back.
     Unconfirmed,
-    /// Waits for the server only if the lock may be lost. If no answer comes then, the lock counts as lost.
+    /// Waits for the server only if the lock may be lost. If no answer comes then, the lock counts
+    /// as lost.
     Plain,
     /// Waits until this time for the server's confirmation.
     Confirmed(Instant),
@@ -31,8 +34,8 @@ pub(super) struct Releasing<C> {
     pub(super) connection: C,
     /// Whether the server has confirmed the leave.
     pub(super) is_confirmed: bool,
-    /// Whether the holder was away when the release began. The release can make the pending return on a new connection fail, and
-    /// that failure must not count as a loss.
+    /// Whether the holder was away when the release began. The release can make the pending return
+    /// on a new connection fail, and that failure must not count as a loss.
     pub(super) was_suspended: bool,
     /// The return that was under way. It is given up once the release is sent.
     returning: Option<Box<Return<C>>>,
@@ -42,13 +45,15 @@ pub(super) struct Releasing<C> {
     is_spare: bool,
 }
 
-/// A hold that has ended for the program, but keeps others out until a time: for a grace, or for `hold_at_least`.
+/// A hold that has ended for the program, but keeps others out until a time: for a grace, or for
+/// `hold_at_least`.
 pub(super) struct LateLeave<C> {
     pub(super) connection: C,
     pub(super) attempt: AttemptId,
     pub(super) at: Instant,
     pub(super) reason: Stay,
-    /// The member stays at least until then, even if its period ends early, because the program may still be at work.
+    /// The member stays at least until then, even if its period ends early, because the program may
+    /// still be at work.
     pub(super) grace_ends: Option<Instant>,
 }
 
@@ -61,18 +66,20 @@ impl<C> LateLeave<C> {
 /// Why a membership outlasts its hold.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stay {
-    /// The program may still be working as if it had the lock, so the member keeps others out until the grace is over.
+    /// The program may still be working as if it had the lock, so the member keeps others out until
+    /// the grace is over.
     Grace,
-    /// The server has not confirmed that it stores the period, so only the membership keeps others out.
+    /// The server has not confirmed that it stores the period, so only the membership keeps others
+    /// out.
     ForPeriod,
-    /// The server has stored the period. The member stays on the lock channel only to keep out clients that ignore periods, such
-    /// as portalocker.
+    /// The server has stored the period. The member stays on the lock channel only to keep out
+    /// clients that ignore periods, such as portalocker.
     Lingering,
 }
 
 impl Stay {
-    /// Returns why a former holder stays on the lock channel while its period runs. That depends on whether the server has
-    /// confirmed that it stores the period.
+    /// Returns why a former holder stays on the lock channel while its period runs. That depends on
+    /// whether the server has confirmed that it stores the period.
     pub(super) fn in_period(storage: Option<Storage>) -> Self {
         if storage == Some(Storage::Stored) { Self::Lingering } else { Self::ForPeriod }
     }
@@ -114,9 +121,11 @@ impl<C: Clone> Releasing<C> {
             self.is_spare = matches!(stopped, Stopped::Held | Stopped::Unproven);
             self.until = Some(match (self.how, stopped) {
                 (Release::Confirmed(until), Stopped::Unproven) => until,
-                // The connection has ended. Another connection removes the reservation, and its success confirms the release.
+                // The connection has ended. Another connection removes the reservation, and its
+                // success confirms the release.
                 (Release::Confirmed(until), Stopped::Ended) if settings.reconnects() => until,
-                // Wait for the whole session timeout: a delay that the hold would survive must not make its release a loss.
+                // Wait for the whole session timeout: a delay that the hold would survive must not
+                // make its release a loss.
                 (Release::Plain, Stopped::Unproven) => {
                     now + settings.answer_limit().max(settings.timeouts.certain_for())
                 }
@@ -135,7 +144,8 @@ impl<C: Clone> Releasing<C> {
                 Status::Timeout,
                 "the server has not confirmed the release in time",
             ))),
-            // Read once more before giving up: this process may have been suspended, with the answer unread.
+            // Read once more before giving up: this process may have been suspended, with the
+            // answer unread.
             _ => action_for(SessionOp::CatchUp),
         }
     }
@@ -143,7 +153,8 @@ impl<C: Clone> Releasing<C> {
     fn ask(&self, settings: &Settings) -> Ask {
         match self.how {
             Release::Abandon | Release::Unconfirmed | Release::At(_) => Ask::Never,
-            // With a reservation the hold is certain until its deadline, so there is no need to ask the server.
+            // With a reservation the hold is certain until its deadline, so there is no need to ask
+            // the server.
             Release::Plain if settings.reconnects() => Ask::After(Duration::MAX),
             Release::Plain => Ask::After(settings.doubtless_age()),
             Release::Confirmed(_) => Ask::Always,

@@ -4,12 +4,14 @@ use crate::connection::session::{AttemptId, Orphan, RequestEvent};
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Removals {
-    /// The latest attempt whose reservation is still being removed on the connection that the attempt itself has used.
+    /// The latest attempt whose reservation is still being removed on the connection that the
+    /// attempt itself has used.
     own: Option<AttemptId>,
     /// How many reservations and periods other connections still have to remove.
     reservations: u32,
     periods: u32,
-    /// Whether an old reservation awaited removal during the latest attempt, and so may have been what refused it.
+    /// Whether an old reservation awaited removal during the latest attempt, and so may have been
+    /// what refused it.
     pub(super) may_have_blocked: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Decides what follows a failed attempt, and how long an acquire tries. It receives the time as an argument and has no
-//! side effects.
+//! Decides what follows a failed attempt, and how long an acquire tries. It receives the time as an
+//! argument and has no side effects.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,8 @@ use crate::protocol::hold::ASK_IN_PAUSE;
 /// The first and the longest wait between two attempts. The wait doubles each time.
 const BACKOFF: Backoff = Backoff::from_millis(10, 250);
 
-/// How long after the announced end of a pause an acquire tries again. The server's clock may run slower than ours.
+/// How long after the announced end of a pause an acquire tries again. The server's clock may run
+/// slower than ours.
 const DEFER_SLACK: Duration = Duration::from_millis(100);
 
 /// The retries of one acquire.
@@ -22,9 +23,11 @@ pub(super) struct RetryPolicy {
     non_blocking: bool,
     started: Instant,
     deadline: Option<Instant>,
-    /// The time limit of the first attempt, which may go on after the acquire's timeout while the server keeps answering.
+    /// The time limit of the first attempt, which may go on after the acquire's timeout while the
+    /// server keeps answering.
     first: Option<FirstAttempt>,
-    /// The timeout of an acquire with only one attempt. It counts from the start, and anew after each pause of a new master.
+    /// The timeout of an acquire with only one attempt. It counts from the start, and anew after
+    /// each pause of a new master.
     patience: Duration,
     pauses: Pauses,
     /// When the current attempt began.
@@ -34,7 +37,8 @@ pub(super) struct RetryPolicy {
     before: Option<Error>,
 }
 
-/// The time limit of the first attempt. It can exceed the acquire's timeout while the server keeps answering.
+/// The time limit of the first attempt. It can exceed the acquire's timeout while the server keeps
+/// answering.
 #[derive(Clone, Copy)]
 struct FirstAttempt {
     /// How long the server may take for each step of the attempt, such as a look-up or a reply.
@@ -46,7 +50,8 @@ struct FirstAttempt {
 }
 
 impl FirstAttempt {
-    /// The time limit for the next `steps` steps of the attempt. A step is, for example, a look-up or a reply.
+    /// The time limit for the next `steps` steps of the attempt. A step is, for example, a look-up
+    /// or a reply.
     fn limit(self, steps: u32) -> Instant {
         self.end.min(self.stepped + self.step * steps)
     }
@@ -62,11 +67,12 @@ pub(super) enum Next {
 }
 
 impl RetryPolicy {
-    /// Begins an acquire. `patience` is the timeout if there is only one attempt: enough to connect, and to receive the answers
-    /// of all members or give up on them.
+    /// Begins an acquire. `patience` is the timeout if there is only one attempt: enough to
+    /// connect, and to receive the answers of all members or give up on them.
     ///
-    /// With a shorter timeout, the first attempt still gets `patience`, as long as the server takes at most `step` for each
-    /// answer. Otherwise a timeout shorter than the round trips to the server would fail every acquire, even of a free lock.
+    /// With a shorter timeout, the first attempt still gets `patience`, as long as the server takes
+    /// at most `step` for each answer. Otherwise a timeout shorter than the round trips to the
+    /// server would fail every acquire, even of a free lock.
     pub fn new(
         wait: Wait,
         non_blocking: bool,
@@ -83,7 +89,8 @@ impl RetryPolicy {
         };
         let deadline = span.map(|span| now + span.min(MAX_SPAN));
         let (step, end) = (step.min(MAX_SPAN), now + patience);
-        // A waiter can be called from the line just before its timeout. Leave the server time to answer its join.
+        // A waiter can be called from the line just before its timeout. Leave the server time to
+        // answer its join.
         let end = match deadline {
             Some(deadline) if !once => end.max(deadline + step),
             _ => end,
@@ -107,7 +114,8 @@ impl RetryPolicy {
         self.non_blocking
     }
 
-    /// Whether the acquire can afford to back off until `at`: it waits for members, and would keep over half of its time.
+    /// Whether the acquire can afford to back off until `at`: it waits for members, and would keep
+    /// over half of its time.
     pub fn outlasts(&self, at: Instant) -> bool {
         let enough = |deadline: Instant| deadline.saturating_duration_since(at) > at - self.started;
         !self.non_blocking && at > self.started && self.deadline.is_none_or(enough)
@@ -135,13 +143,14 @@ impl RetryPolicy {
         self.deadline.max(self.deadline.and(first))
     }
 
-    /// Whether the acquire's timeout has passed during its first attempt. That attempt may go on while the server keeps
-    /// answering, but no further one begins.
+    /// Whether the acquire's timeout has passed during its first attempt. That attempt may go on
+    /// while the server keeps answering, but no further one begins.
     pub fn is_late(&self, now: Instant) -> bool {
         self.first.is_some() && self.deadline.is_some_and(|deadline| now >= deadline)
     }
 
-    /// Notes that the server has completed a step of the attempt at this time. That extends the time limit of a first attempt.
+    /// Notes that the server has completed a step of the attempt at this time. That extends the
+    /// time limit of a first attempt.
     pub fn stepped(&mut self, at: Instant) {
         if let Some(first) = &mut self.first {
             first.stepped = first.stepped.max(at);
@@ -153,8 +162,9 @@ impl RetryPolicy {
         self.deadline.filter(|deadline| now < *deadline).or(self.limit())
     }
 
-    /// Returns `at`, or the acquire's time limit if that is earlier. The first attempt may outlast the timeout while the server
-    /// keeps answering, so its limit leaves time for `steps` more round trips.
+    /// Returns `at`, or the acquire's time limit if that is earlier. The first attempt may outlast
+    /// the timeout while the server keeps answering, so its limit leaves time for `steps` more
+    /// round trips.
     pub fn bounded(&self, steps: u32, at: Instant) -> Instant {
         self.limit_of(steps).map_or(at, |limit| limit.min(at))
     }
@@ -170,22 +180,22 @@ impl RetryPolicy {
         self.stepped(now);
     }
 
-    /// Decides what follows a failed attempt. `at_once` says that there is a reason to try again immediately: another
-    /// address, or a connection that was only outdated.
+    /// Decides what follows a failed attempt. `at_once` says that there is a reason to try again
+    /// immediately: another address, or a connection that was only outdated.
     pub fn failed(&mut self, error: Error, at_once: bool, now: Instant) -> Next {
         if !at_once {
             self.first = None;
         }
         let over = self.is_overdue(false, now);
-        // If the deadline has cut an attempt short, its silence says nothing about the server. The error of the
-        // previous attempt does.
+        // If the deadline has cut an attempt short, its silence says nothing about the server. The
+        // error of the previous attempt does.
         let silent = matches!(error.status(), Status::Unresponsive | Status::Unreachable);
         let brief = self.attempt_elapsed(now) * 2 < self.elapsed(now);
         if silent && brief && over {
             return Next::End(self.before.take().unwrap_or(error));
         }
-        // An acquire with `Wait::Once` normally ends at its first error. But if it has met a new master's pause, it tries again,
-        // because another failover may have caused this error.
+        // An acquire with `Wait::Once` normally ends at its first error. But if it has met a new
+        // master's pause, it tries again, because another failover may have caused this error.
         let is_last = self.once && !at_once && self.pauses.latest_end().is_none();
         if over || !is_passing(error.status()) || is_last {
             return Next::End(error);
@@ -203,8 +213,9 @@ impl RetryPolicy {
         Next::Retry(until)
     }
 
-    /// Lets an acquire that would not wait for a holder still wait out a new master's pause. The lock may be free, so giving up
-    /// would skip the program's work. With `Wait::Once`, the timeout restarts after each pause, up to a maximum number of pauses.
+    /// Lets an acquire that would not wait for a holder still wait out a new master's pause. The
+    /// lock may be free, so giving up would skip the program's work. With `Wait::Once`, the timeout
+    /// restarts after each pause, up to a maximum number of pauses.
     pub fn defer(&mut self, error: &Error, until: Instant, now: Instant) -> Option<Next> {
         if !self.non_blocking {
             return None;
@@ -225,9 +236,11 @@ impl RetryPolicy {
         self.before.take().unwrap_or_else(none)
     }
 
-    /// The status of an acquire whose time is up while it waits for other members. `unavailable` is their time to answer a ping.
+    /// The status of an acquire whose time is up while it waits for other members. `unavailable` is
+    /// their time to answer a ping.
     pub fn overdue_status(&self, unavailable: Duration, now: Instant) -> Status {
-        // Members count as holders only after they have had their time to answer. Before that, the lock may be free.
+        // Members count as holders only after they have had their time to answer. Before that, the
+        // lock may be free.
         let is_over = !self.once && self.is_overdue(true, now);
         let is_early = is_over && self.attempt_elapsed(now) < unavailable;
         if self.non_blocking && !is_early { Status::Locked } else { Status::Timeout }

@@ -1,5 +1,5 @@
-//! A holder whose connection has ended. It tries one new connection after the other, until the server confirms its
-//! reservation.
+//! A holder whose connection has ended. It tries one new connection after the other, until the
+//! server confirms its reservation.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -12,8 +12,9 @@ use crate::protocol::Entry;
 /// The time between two tries to return. The first try begins at once.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Each step of connecting may take the time until the deadline divided by this. That leaves time for new tries, which are faster
-/// than waiting: TCP repeats a lost first packet only after a second.
+/// Each step of connecting may take the time until the deadline divided by this. That leaves time
+/// for new tries, which are faster than waiting: TCP repeats a lost first packet only after a
+/// second.
 const CONNECT_PART: u32 = 3;
 
 /// The state of a holder that is away and tries to return.
@@ -32,7 +33,8 @@ pub(super) struct Return<C> {
 pub(super) enum Stage {
     /// The next try begins at this time.
     BackingOff(Instant),
-    /// The router has been told that the master may have changed. The next step asks it for the addresses.
+    /// The router has been told that the master may have changed. The next step asks it for the
+    /// addresses.
     Doubting,
     Resolving,
     Resolved,
@@ -45,7 +47,8 @@ impl<C: Clone> Return<C> {
         Self { entry, since: now, stage, connection: None, cause, failure: None }
     }
 
-    /// The next action. `left` is the time until the deadline. `join` builds the action that connects within a given time.
+    /// The next action. `left` is the time until the deadline. `join` builds the action that
+    /// connects within a given time.
     pub(super) fn step(
         &mut self,
         left: Duration,
@@ -91,7 +94,8 @@ pub(super) fn end_try<C: Clone>(connection: C, attempt: AttemptId) -> [Action<C>
     [Action::Call(connection.clone(), attempt, SessionOp::GiveUpHold), Action::Discard(connection)]
 }
 
-/// The loss of a holder that has not returned by its deadline. `failure` says why its latest try has failed.
+/// The loss of a holder that has not returned by its deadline. `failure` says why its latest try
+/// has failed.
 pub(super) fn late_loss(Loss { reason, message }: &Loss, failure: Option<&str>) -> Loss {
     let failure = failure.map(|why| format!(": {why}")).unwrap_or_default();
     let message =

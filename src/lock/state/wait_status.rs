@@ -1,4 +1,5 @@
-//! Why an acquire waits, and the error that follows from that if the acquire gives up. Neither decides who gets the lock.
+//! Why an acquire waits, and the error that follows from that if the acquire gives up. Neither
+//! decides who gets the lock.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,20 +12,24 @@ use super::settings::Settings;
 use crate::base::error::{Error, Status};
 use crate::connection::session::{Obstacle, WaitChange};
 
-/// After this time the user is told of silent members, even if a reap may still succeed. By default a reap takes up to 21 s.
+/// After this time the user is told of silent members, even if a reap may still succeed. By default
+/// a reap takes up to 21 s.
 const TELL_SILENCE_AFTER: Duration = Duration::from_secs(30);
 
-/// How a message names the holder if that is in this process, and so may be the very thread that waits.
+/// How a message names the holder if that is in this process, and so may be the very thread that
+/// waits.
 pub(crate) const THIS_PROCESS: &str = "this process";
-/// Ends an error message if this process holds the lock: the library does not know which thread does. A binding that does know
-/// searches for "locks are not reentrant" to replace this hint, so keep those words.
+/// Ends an error message if this process holds the lock: the library does not know which thread
+/// does. A binding that does know searches for "locks are not reentrant" to replace this hint, so
+/// keep those words.
 const MAY_BE_NESTED: &str = "; that may be the caller itself, and locks are not reentrant";
 
-/// Why an acquire waits: for other members, for an entry on the server, for a new master's pause, for silent members, or for the
-/// server. Several can be true at once.
+/// Why an acquire waits: for other members, for an entry on the server, for a new master's pause,
+/// for silent members, or for the server. Several can be true at once.
 #[derive(Clone, Debug, Default)]
 pub struct WaitStatus {
-    /// Whether another member, or an entry, is known to come first right now. If not, `ahead` may be outdated.
+    /// Whether another member, or an entry, is known to come first right now. If not, `ahead` may
+    /// be outdated.
     pub(crate) is_queued: bool,
     /// How many waiters come first. `None` until that is known.
     pub(crate) ahead: Option<usize>,
@@ -44,7 +49,8 @@ pub struct WaitStatus {
     // The fields above describe the present attempt. Those below last for the whole acquire.
     /// The end of the pause that has ended an earlier attempt, and that the acquire waits out.
     pub(super) awaited_pause: Option<Instant>,
-    /// The status of the error after which the acquire waits for the server. Cleared when a server has answered a join.
+    /// The status of the error after which the acquire waits for the server. Cleared when a server
+    /// has answered a join.
     pub(super) stalled_by: Option<Status>,
     /// Whether the acquire had to wait for another member, or for a member's answer.
     pub(super) has_waited: bool,
@@ -53,7 +59,8 @@ pub struct WaitStatus {
 }
 
 impl WaitStatus {
-    /// Takes a change that the attempt's connection reports. Returns `true` if the acquire, or its recipe, has to act on it.
+    /// Takes a change that the attempt's connection reports. Returns `true` if the acquire, or its
+    /// recipe, has to act on it.
     pub(super) fn note(
         &mut self,
         change: WaitChange,
@@ -97,7 +104,8 @@ impl WaitStatus {
                 self.has_waited = true;
                 self.stalled_by = None;
                 self.was_unanswered = true;
-                // If the server refuses the reap, the silence will not end by itself. So tell the user early.
+                // If the server refuses the reap, the silence will not end by itself. So tell the
+                // user early.
                 let soon = settings.timing.unavailable / 2;
                 if self.has_scanned(
                     if self.hindrance.is_some() { soon } else { TELL_SILENCE_AFTER },
@@ -121,24 +129,28 @@ impl WaitStatus {
         *self = Self { awaited_pause, stalled_by, has_waited, has_told_silence, ..Self::default() };
     }
 
-    /// A copy of this status for the semaphore or lock set that the lock is part of. The copy's `pause_ends` is set only while a
-    /// new master's pause still lasts, whether the present attempt or an earlier one ran into it.
+    /// A copy of this status for the semaphore or lock set that the lock is part of. The copy's
+    /// `pause_ends` is set only while a new master's pause still lasts, whether the present attempt
+    /// or an earlier one ran into it.
     pub(super) fn at(&self, now: Instant) -> Self {
         Self { pause_ends: self.known_pause(now).filter(|end| now < *end), ..self.clone() }
     }
 
-    /// When a new master's pause ends. If the present attempt has run into a pause, this is its end, even if that has passed.
-    /// Otherwise it is the end of a pause that an earlier attempt ran into, if that is still to come.
+    /// When a new master's pause ends. If the present attempt has run into a pause, this is its
+    /// end, even if that has passed. Otherwise it is the end of a pause that an earlier attempt ran
+    /// into, if that is still to come.
     pub(super) fn known_pause(&self, now: Instant) -> Option<Instant> {
         self.pause_ends.or(self.awaited_pause.filter(|end| now < *end))
     }
 
-    /// Whether somebody comes first or the server pauses. An acquire that does not wait then stops its attempt.
+    /// Whether somebody comes first or the server pauses. An acquire that does not wait then stops
+    /// its attempt.
     pub(crate) fn is_blocked(&self) -> bool {
         self.is_queued || self.pause_ends.is_some()
     }
 
-    /// Whether the attempt waits for other members or for a pause, and not for an answer of the server.
+    /// Whether the attempt waits for other members or for a pause, and not for an answer of the
+    /// server.
     pub(super) fn is_answered(&self, now: Instant) -> bool {
         self.is_queued || self.pause_ends.is_some_and(|end| now < end)
     }
@@ -148,8 +160,9 @@ impl WaitStatus {
         self.stalled_by.is_some()
     }
 
-    /// The error of an attempt that was stopped because its time was up, or because it is blocked and may not wait. `no_answer` is
-    /// the error of a server that still owes an answer to the attempt.
+    /// The error of an attempt that was stopped because its time was up, or because it is blocked
+    /// and may not wait. `no_answer` is the error of a server that still owes an answer to the
+    /// attempt.
     pub(super) fn error(
         &self,
         no_answer: Option<Error>,
@@ -159,13 +172,14 @@ impl WaitStatus {
         now: Instant,
     ) -> Error {
         let gives_up = policy.is_impatient() && self.is_blocked();
-        // Report a pause in preference to the members ahead: during a pause, they may be waiting too, and not hold the lock.
+        // Report a pause in preference to the members ahead: during a pause, they may be waiting
+        // too, and not hold the lock.
         if let Some(end) = self.known_pause(now).filter(|end| gives_up || now < *end) {
             return pause_error(end.saturating_duration_since(now), settings.may_be_fixed);
         }
         let obstacle = self.obstacle.and_then(|obstacle| describe(obstacle, now));
-        // `holder` may say that the calling program itself holds the lock. That would mislead for a semaphore's gate, whose
-        // holder is only the first waiter and has no permit yet.
+        // `holder` may say that the calling program itself holds the lock. That would mislead for a
+        // semaphore's gate, whose holder is only the first waiter and has no permit yet.
         let holder =
             obstacle.as_deref().unwrap_or(if settings.is_gate { "somebody else" } else { holder });
         let (name, waited) = (settings.names.channel(), policy.elapsed(now).as_millis());
@@ -190,9 +204,10 @@ impl WaitStatus {
         Error::new(status, format!("{}{why}{hint}", failure.unwrap_or_default()))
     }
 
-    /// Whether silent members are the reason why the acquire gives up. While it does not know its place in the queue (`ahead`),
-    /// an unanswered ping is enough. Once it does, all members have answered at some time, even if late. Then only a reap scan
-    /// that has run for half the unavailable timeout shows that one is silent.
+    /// Whether silent members are the reason why the acquire gives up. While it does not know its
+    /// place in the queue (`ahead`), an unanswered ping is enough. Once it does, all members have
+    /// answered at some time, even if late. Then only a reap scan that has run for half the
+    /// unavailable timeout shows that one is silent.
     pub(super) fn blames_silence(&self, settings: &Settings, now: Instant) -> bool {
         match self.ahead {
             Some(_) => self.has_scanned(settings.timing.unavailable / 2, now),

@@ -1,4 +1,5 @@
-//! Watches who leads: the handle, and the thread that turns the reports of the [watchers](super::watcher) into changes.
+//! Watches who leads: the handle, and the thread that turns the reports of the
+//! [watchers](super::watcher) into changes.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -16,16 +17,17 @@ use crate::protocol::Names;
 use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn;
 
-/// How long members may be silent before the watch reports `Unclear`. This applies when the watch starts, and to a leader that
-/// does not announce its session timeout and grace.
+/// How long members may be silent before the watch reports `Unclear`. This applies when the watch
+/// starts, and to a leader that does not announce its session timeout and grace.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a new leader has for its first answer.
 const HAND_OVER: Duration = Duration::from_millis(500);
-/// A lost connection is not reported if the latest report is at most this old, because a new connection usually works at once.
+/// A lost connection is not reported if the latest report is at most this old, because a new
+/// connection usually works at once.
 const HICCUP: Duration = Duration::from_secs(1);
 
-/// Follows who leads an election. It has a connection and a thread until it is closed or dropped. All threads can use
-/// it.
+/// Follows who leads an election. It has a connection and a thread until it is closed or dropped.
+/// All threads can use it.
 #[derive(Debug)]
 pub struct LeaderWatch {
     shared: Arc<Shared>,
@@ -47,7 +49,8 @@ struct Shown {
 }
 
 impl Client {
-    /// Begins to watch who holds the lock with this name, and returns at once. It takes no part in the election.
+    /// Begins to watch who holds the lock with this name, and returns at once. It takes no part in
+    /// the election.
     ///
     /// # Errors
     /// As [`lock`](Self::lock).
@@ -68,14 +71,16 @@ impl Client {
 }
 
 impl LeaderWatch {
-    /// Returns the leader, or `None` if it is proved that nobody leads. The first call waits until that is known, and
-    /// each later one until it has changed. A change is known within a second, and a term is returned once, unless an
-    /// error came in between. Without a `timeout` it waits without a limit.
+    /// Returns the leader, or `None` if it is proved that nobody leads. The first call waits until
+    /// that is known, and each later one until it has changed. A change is known within a second,
+    /// and a term is returned once, unless an error came in between. Without a `timeout` it waits
+    /// without a limit.
     ///
     /// # Errors
     /// * `Timeout`: there was no change in time.
     /// * `Cancelled`: the watch is closed.
-    /// * `Unclear`: members do not answer, and one of them may lead. Or the server cannot show periods and reservations.
+    /// * `Unclear`: members do not answer, and one of them may lead. Or the server cannot show
+    ///   periods and reservations.
     /// * Any other status says why the server cannot be used.
     ///
     /// A retryable error, such as `Unclear`, is returned once, and the watch goes on.
@@ -83,9 +88,9 @@ impl LeaderWatch {
         Ok(self.next_member(timeout)?.map(|leader| leader.holder))
     }
 
-    /// Like [`next`](Self::next), with the leader's [`period`](Member::period) and [`away`](Member::away) as they are known at
-    /// the time of the return. If they change during a term, that is no change of the leader. The other fields of [`Member`]
-    /// are not set.
+    /// Like [`next`](Self::next), with the leader's [`period`](Member::period) and
+    /// [`away`](Member::away) as they are known at the time of the return. If they change during a
+    /// term, that is no change of the leader. The other fields of [`Member`] are not set.
     ///
     /// # Errors
     /// As [`next`](Self::next).
@@ -133,7 +138,8 @@ struct WatchThread {
 struct Belief {
     /// The leader that the program was last told of.
     leader: Option<Leader>,
-    /// Until this time, silent members do not make the watch report `Unclear`. `None` before the first report.
+    /// Until this time, silent members do not make the watch report `Unclear`. `None` before the
+    /// first report.
     until: Option<Instant>,
     /// When the latest report came.
     heard_at: Option<Instant>,
@@ -153,7 +159,8 @@ impl WatchThread {
             if heard_at != heard_before {
                 login = credentials.begin();
             }
-            // If the login is refused, try again for a while, as a waiter does: the new password may not have arrived yet.
+            // If the login is refused, try again for a while, as a waiter does: the new password
+            // may not have arrived yet.
             if let Some(pause) = credentials.retry_after(&mut login, &error, heard_at.is_some()) {
                 std::thread::sleep(pause);
                 continue;
@@ -174,15 +181,15 @@ impl WatchThread {
         pool.follow_master()?;
         let address = blocking.address().clone();
         let mut watcher = Watcher::begin(blocking, &self.names, id)?;
-        // If nothing is known yet, give the members their full time again. Their first answer may have been lost with the
-        // previous connection.
+        // If nothing is known yet, give the members their full time again. Their first answer may
+        // have been lost with the previous connection.
         if lock(&self.shared.view).latest.is_none() {
             self.belief.borrow_mut().until = None;
         }
         while !self.is_closed() {
             let event = watcher.step()?;
-            // Leave a server that may no longer be the master. It still answers, but has no members, so the watch would report
-            // that nobody leads.
+            // Leave a server that may no longer be the master. It still answers, but has no
+            // members, so the watch would report that nobody leads.
             if pool.is_outdated(&address) {
                 let text = "the server may not be the master any more";
                 return Err(Error::new(Status::Disconnected, text));
@@ -232,7 +239,8 @@ impl WatchThread {
         }
     }
 
-    /// Reports an error, and forgets the leader, so that the next report counts as a change even if it names the same leader.
+    /// Reports an error, and forgets the leader, so that the next report counts as a change even if
+    /// it names the same leader.
     fn fail(&self, error: Error) {
         self.belief.borrow_mut().leader = None;
         self.show(Err(error));
@@ -253,8 +261,8 @@ impl WatchThread {
 }
 
 impl Belief {
-    /// Notes that a connection has left the lock channel. If it is the leader's, the next leader has at most [`HAND_OVER`] to
-    /// answer before the watch reports `Unclear`.
+    /// Notes that a connection has left the lock channel. If it is the leader's, the next leader
+    /// has at most [`HAND_OVER`] to answer before the watch reports `Unclear`.
     fn misses(&mut self, connection: u128) {
         if self.leader.as_ref().is_some_and(|leader| leader.connection == Some(connection)) {
             self.until = self.until.min(Some(Instant::now() + HAND_OVER));

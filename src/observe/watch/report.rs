@@ -26,12 +26,14 @@ pub(super) enum Report {
 
 pub(super) struct Leader {
     pub(super) member: Member,
-    /// Whether the leader has not answered yet, but may only be slow. Such a report is not shown to the program.
+    /// Whether the leader has not answered yet, but may only be slow. Such a report is not shown to
+    /// the program.
     pub(super) may_answer: bool,
-    /// The id in the name of the leader's connection, by which a watcher checks that it is still on the lock channel. `None`
-    /// for a foreign member, which has no presence channel.
+    /// The id in the name of the leader's connection, by which a watcher checks that it is still on
+    /// the lock channel. `None` for a foreign member, which has no presence channel.
     pub(super) connection: Option<u128>,
-    /// The id of the leader's reservation. Unlike the holder id, this stays the same when the leader returns.
+    /// The id of the leader's reservation. Unlike the holder id, this stays the same when the
+    /// leader returns.
     reservation: Option<String>,
 }
 
@@ -44,7 +46,8 @@ impl Report {
         SILENCE.to_owned()
     }
 
-    /// The text of a report: the leader's pong, with added fields for its reservation, its period and its absence.
+    /// The text of a report: the leader's pong, with added fields for its reservation, its period
+    /// and its absence.
     pub(super) fn of(
         pong: &[u8],
         reservation: Option<HolderId>,
@@ -74,8 +77,8 @@ impl Report {
         match text {
             NOBODY => Self::Nobody,
             SILENCE => Self::Silence,
-            // A watcher of version 0.4.0 or older reports the first waiter of a semaphore as a leader. That waiter holds only
-            // the gate, so nobody leads.
+            // A watcher of version 0.4.0 or older reports the first waiter of a semaphore as a
+            // leader. That waiter holds only the gate, so nobody leads.
             pong if serde_json::from_str::<Value>(pong)
                 .is_ok_and(|fields| fields["gate"] == true) =>
             {
@@ -104,8 +107,9 @@ impl Leader {
         Self { member, may_answer: fields[MAY_ANSWER] == true, connection, reservation }
     }
 
-    /// Whether both reports show the same hold of the same leader. An equal holder id is not enough, because a later hold on a
-    /// shared connection can reuse the id. So the start of the hold, or the reservation, has to be equal too.
+    /// Whether both reports show the same hold of the same leader. An equal holder id is not
+    /// enough, because a later hold on a shared connection can reuse the id. So the start of the
+    /// hold, or the reservation, has to be equal too.
     pub(super) fn is_same_term(&self, other: &Self) -> bool {
         let (one, two) = (&self.member.holder, &other.member.holder);
         let is_reserved = self.reservation.is_some() || other.reservation.is_some();

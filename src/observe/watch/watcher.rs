@@ -1,5 +1,6 @@
-//! A watcher of a leader on one connection. All watchers of a lock follow one channel. One of them pings the lock and
-//! reports there, so the leader's work does not grow with their number. If its reports stop, another one takes over.
+//! A watcher of a leader on one connection. All watchers of a lock follow one channel. One of them
+//! pings the lock and reports there, so the leader's work does not grow with their number. If its
+//! reports stop, another one takes over.
 
 use std::time::{Duration, Instant};
 
@@ -13,8 +14,9 @@ use crate::protocol::{HolderId, Mode, Names};
 use crate::redis::resp::{Answer, Commands, Frame, Reply};
 use crate::redis::server::BlockingConnection;
 
-/// The number in the name of the channel on which the watchers of a lock tell each other who leads. The channels for pongs are
-/// named by numbers too, but never get this one, so the names cannot collide.
+/// The number in the name of the channel on which the watchers of a lock tell each other who leads.
+/// The channels for pongs are named by numbers too, but never get this one, so the names cannot
+/// collide.
 const WATCHERS: u128 = u128::MAX;
 /// The time between two pings.
 pub(super) const EVERY: Duration = Duration::from_millis(250);
@@ -22,8 +24,8 @@ pub(super) const EVERY: Duration = Duration::from_millis(250);
 const OPEN_PINGS: usize = 16;
 /// After how many unanswered pings a leader with a reservation counts as away.
 const AWAY_AFTER: usize = 3;
-/// If no report comes for this time, another watcher starts to ping. Each watcher waits a random part of [`SPREAD`] longer, so
-/// that they do not all start at once.
+/// If no report comes for this time, another watcher starts to ping. Each watcher waits a random
+/// part of [`SPREAD`] longer, so that they do not all start at once.
 const TAKE_OVER: Duration = Duration::from_millis(500);
 const SPREAD: Duration = Duration::from_millis(300);
 /// How long the server may be silent.
@@ -35,13 +37,15 @@ pub(super) struct WatcherId(HolderId);
 
 impl WatcherId {
     pub(super) fn draw() -> Self {
-        // `delay` takes its random number from the first 32 bits of the id, where `unique_id` has the time. Reverse the bytes, so
-        // that the random half comes first. Otherwise all watchers would get the same delay.
+        // `delay` takes its random number from the first 32 bits of the id, where `unique_id` has
+        // the time. Reverse the bytes, so that the random half comes first. Otherwise all watchers
+        // would get the same delay.
         Self(HolderId(unique_id().swap_bytes()))
     }
 
-    /// How much longer this watcher waits before it replaces the one that pings the lock, once that one's reports stop: a random
-    /// part of [`SPREAD`]. Short delays are rare, so that few watchers start to ping at the same time.
+    /// How much longer this watcher waits before it replaces the one that pings the lock, once that
+    /// one's reports stop: a random part of [`SPREAD`]. Short delays are rare, so that few watchers
+    /// start to ping at the same time.
     pub(super) fn delay(self) -> Duration {
         let share = f64::from((self.0.0 >> 96) as u32) / f64::from(u32::MAX);
         SPREAD.mul_f64(share.powf(0.2))
@@ -67,11 +71,13 @@ pub(super) struct Watcher<'a> {
     asks_at: Instant,
     /// Whether this watcher is the one that pings and reports.
     is_reporter: bool,
-    /// Since when the server has been silent although a ping was sent. `None` if it has sent something since the latest ping.
+    /// Since when the server has been silent although a ping was sent. `None` if it has sent
+    /// something since the latest ping.
     owed_since: Option<Instant>,
     /// The id of the writer's reservation at the latest ping.
     reservation: Option<HolderId>,
-    /// The connection of a silent leader, while `look_for` waits for the server to say whether it is still on the lock channel.
+    /// The connection of a silent leader, while `look_for` waits for the server to say whether it
+    /// is still on the lock channel.
     sought: Option<u128>,
 }
 
@@ -132,7 +138,8 @@ impl<'a> Watcher<'a> {
         })
     }
 
-    /// Asks the server whether a silent leader is still on the lock channel. `connection` is the id in its name.
+    /// Asks the server whether a silent leader is still on the lock channel. `connection` is the id
+    /// in its name.
     pub(super) fn look_for(&mut self, connection: u128) {
         if self.sought.is_none() {
             self.sought = Some(connection);
@@ -169,8 +176,8 @@ impl<'a> Watcher<'a> {
         Ok(())
     }
 
-    /// Reports as soon as a holder has answered this ping, or all members have. If the server cannot list the periods and
-    /// reservations, that proves nothing, and counts as silence.
+    /// Reports as soon as a holder has answered this ping, or all members have. If the server
+    /// cannot list the periods and reservations, that proves nothing, and counts as silence.
     fn conclude(&mut self, ping: u32) {
         let answers = self.observer.pings.answers(ping);
         let report = match self.report_of(answers, false) {
@@ -182,12 +189,13 @@ impl<'a> Watcher<'a> {
             None => return,
         };
         self.publish(&report);
-        // Close the earlier pings too. A late answer to one of them would be reported after this newer state.
+        // Close the earlier pings too. A late answer to one of them would be reported after this
+        // newer state.
         self.close_through(ping);
     }
 
-    /// The report of a holder that has answered, or else of one that is away. `may_answer` says that it is too early to count a
-    /// silent holder as away.
+    /// The report of a holder that has answered, or else of one that is away. `may_answer` says
+    /// that it is too early to count a silent holder as away.
     fn report_of(&self, answers: &Answers, may_answer: bool) -> Option<String> {
         let (statement, leader) = answers.first_holder()?;
         Some(Report::of(&statement.payload, self.reservation, &leader, may_answer))
@@ -207,8 +215,8 @@ impl<'a> Watcher<'a> {
         }
     }
 
-    /// Reads another watcher's report, and leaves the pinging to that watcher. If both are pinging, only the one with the
-    /// higher id stops.
+    /// Reads another watcher's report, and leaves the pinging to that watcher. If both are pinging,
+    /// only the one with the higher id stops.
     fn read_report(&mut self, message: &str) -> Option<Report> {
         let (sender, report) = message.split_once(' ')?;
         if HolderId::parse(sender)? < self.id.0 || !self.is_reporter {

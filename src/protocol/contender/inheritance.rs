@@ -6,15 +6,16 @@ use std::time::Duration;
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, Ticket};
 
-/// Decides whether the present request may use the place in the queue that an earlier request has taken.
+/// Decides whether the present request may use the place in the queue that an earlier request has
+/// taken.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inheritance {
     /// `None` while the contender serves the request that took the place.
     pub(super) heir: Option<Heir>,
     /// When the request that took the place came to the connection.
     taken_at: Time,
-    /// The lowest id of the later waiters that have a connection of their own. Such a waiter has no heirs, so if heirs could
-    /// pass it, shared connections would get all grants.
+    /// The lowest id of the later waiters that have a connection of their own. Such a waiter has no
+    /// heirs, so if heirs could pass it, shared connections would get all grants.
     barrier: Option<HolderId>,
     /// The number of the ping after the latest join as a newcomer.
     first_ping: u32,
@@ -37,8 +38,9 @@ pub struct Arrived {
     pub round_trip: Duration,
 }
 
-/// Whose question has shown that others come first. They may have crashed since an earlier request asked, and a crash sends no
-/// message. So an heir reports no place until it has asked again: with a place, it could time out on a free lock.
+/// Whose question has shown that others come first. They may have crashed since an earlier request
+/// asked, and a crash sends no message. So an heir reports no place until it has asked again: with
+/// a place, it could time out on a free lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Knowledge {
     /// The present request has asked.
@@ -88,12 +90,14 @@ impl Inheritance {
         self.barrier.is_some_and(|barrier| id > barrier)
     }
 
-    /// Tells whether the join before ping `number` is that of a newcomer, which has to respect the line.
+    /// Tells whether the join before ping `number` is that of a newcomer, which has to respect the
+    /// line.
     pub(super) fn is_first_join(&self, number: u32) -> bool {
         number == self.first_ping
     }
 
-    /// Returns how long before `at` the present request came, and how long before it the request that took the place.
+    /// Returns how long before `at` the present request came, and how long before it the request
+    /// that took the place.
     pub(super) fn gap_and_age(&self, at: Time) -> (Duration, Duration) {
         (at.saturating_sub(self.came_at()), at.saturating_sub(self.taken_at))
     }
@@ -103,7 +107,8 @@ impl Inheritance {
         self.barrier = Some(self.barrier.map_or(id, |earlier| earlier.min(id)));
     }
 
-    /// Forgets the earlier requests, because the heir joins as a newcomer. Its first ping will have this number. Returns the heir.
+    /// Forgets the earlier requests, because the heir joins as a newcomer. Its first ping will have
+    /// this number. Returns the heir.
     pub(super) fn start_anew(&mut self, first_ping: u32) -> Option<Heir> {
         let heir = self.heir?;
         *self = Self { taken_at: heir.came_at, first_ping, ..Self::default() };
@@ -111,7 +116,8 @@ impl Inheritance {
     }
 }
 
-/// The hash is for the explorer (`tests/model`), and leaves out the times and the number of the ping.
+/// The hash is for the explorer (`tests/model`), and leaves out the times and the number of the
+/// ping.
 impl Hash for Inheritance {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.heir.map(|heir| (heir.id, heir.ticket)).hash(hasher);

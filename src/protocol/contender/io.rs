@@ -13,9 +13,11 @@ use crate::protocol::{HolderId, ReplyTo, SharedConnectionId, Ticket, Time};
 pub enum Input {
     /// The join pipeline is complete: the contender is subscribed.
     Joined {
-        /// The subscribers of the lock channel, this contender included. A reader does not count the other readers.
+        /// The subscribers of the lock channel, this contender included. A reader does not count
+        /// the other readers.
         members: u64,
-        /// The number of members that are writers or foreign members. Only portalock's own readers are left out.
+        /// The number of members that are writers or foreign members. Only portalock's own readers
+        /// are left out.
         writers: u64,
         /// The number of waiters in the line, at the same moment.
         line: u64,
@@ -26,8 +28,9 @@ pub enum Input {
     Come(Come),
     /// The contender is first in the line, and has to take its place after the member with this id.
     Follows(HolderId),
-    /// The state of the ticket counter, sent because some waiters in the line drew from another counter (a lost one, or one in
-    /// another database). The contender checks whether calls can still reach its own ticket.
+    /// The state of the ticket counter, sent because some waiters in the line drew from another
+    /// counter (a lost one, or one in another database). The contender checks whether calls can
+    /// still reach its own ticket.
     Counter(Counter),
     /// A member on the lock channel has answered [`Output::AskAlive`].
     Alive,
@@ -44,7 +47,8 @@ pub enum Input {
         /// The answer.
         record: Record,
     },
-    /// A message on the lock's events channel: a member has left, or all waiters have to back off for foreign members.
+    /// A message on the lock's events channel: a member has left, or all waiters have to back off
+    /// for foreign members.
     Event(ChannelEvent),
     /// The server has executed the own ping `number`.
     Asked {
@@ -53,7 +57,8 @@ pub enum Input {
         /// The number of clients that received it.
         count: Count,
     },
-    /// The server refuses the script that counts the members and publishes ping `number` in one step. The ping was not sent.
+    /// The server refuses the script that counts the members and publishes ping `number` in one
+    /// step. The ping was not sent.
     ExactRefused {
         /// The number of the ping.
         number: u32,
@@ -61,10 +66,11 @@ pub enum Input {
     /// The reply to [`Output::ListMembers`]: the members of the lock channel, by the names of their
     /// connections. It is `None` if the server refuses the list.
     Listed(Option<Vec<Suspect>>),
-    /// The [`Listed`](Self::Listed) that follows comes from the list cache, and its age counts from this time. A list that is too
-    /// old must not lead to a reap.
+    /// The [`Listed`](Self::Listed) that follows comes from the list cache, and its age counts from
+    /// this time. A list that is too old must not lead to a reap.
     ListAsked(Time),
-    /// A reply to [`Output::FindMembers`]: more members were found, and the next [`Output::ListMembers`] would include them.
+    /// A reply to [`Output::FindMembers`]: more members were found, and the next
+    /// [`Output::ListMembers`] would include them.
     Found,
     /// A reply to [`Output::CheckPresence`]: these connections were not on the lock channel.
     Absent(Vec<Suspect>),
@@ -82,14 +88,17 @@ pub enum Input {
         /// The members that were counted.
         audience: Audience,
     },
-    /// The reply to [`Output::LookForTurn`]: how many waiters back off at present, so that a foreign member can get the lock.
+    /// The reply to [`Output::LookForTurn`]: how many waiters back off at present, so that a
+    /// foreign member can get the lock.
     TurnSeen {
-        /// How many waiters are backing off from the lock channel, so that foreign members can get the lock.
+        /// How many waiters are backing off from the lock channel, so that foreign members can get
+        /// the lock.
         waiters: u64,
     },
     /// The time of a timer has come.
     Timer(Timer),
-    /// Asks the contender to check that it still holds the lock. [`Output::Verified`] follows if it does.
+    /// Asks the contender to check that it still holds the lock. [`Output::Verified`] follows if it
+    /// does.
     Verify,
     /// Asks the contender to leave: to release the lock, or to give up waiting.
     Stop(Stop),
@@ -120,24 +129,28 @@ pub enum Output {
         /// Whether to subscribe to the seats, too.
         seated: bool,
     },
-    /// Take a seat, by subscribing to the channel whose subscribers count as seated. [`Leave`](Output::Leave) ends that
-    /// subscription, unless the contender only backs off.
+    /// Take a seat, by subscribing to the channel whose subscribers count as seated.
+    /// [`Leave`](Output::Leave) ends that subscription, unless the contender only backs off.
     TakeSeat,
     /// Unsubscribe from the seats, after the contender has backed off.
     DropSeat {
-        /// Whether the contender waits for the server's confirmation. It then has to be given [`Input::Unsubscribed`].
+        /// Whether the contender waits for the server's confirmation. It then has to be given
+        /// [`Input::Unsubscribed`].
         confirm: bool,
     },
-    /// Leave the lock channel for the line: unsubscribe from all channels, and clear the name of the connection.
+    /// Leave the lock channel for the line: unsubscribe from all channels, and clear the name of
+    /// the connection.
     LeaveForLine {
         /// Whether other members may know the contender. Then publish the `left` event, too.
         known: bool,
     },
     /// Draw a ticket.
     DrawTicket,
-    /// Subscribe to the channels of the line, of the own ticket, and of the [blocks of tickets](Ticket::block) that contain it.
+    /// Subscribe to the channels of the line, of the own ticket, and of the
+    /// [blocks of tickets](Ticket::block) that contain it.
     EnterLine,
-    /// The contender's ticket has changed. Subscribe to the channels of the new ticket, and unsubscribe from those of the former.
+    /// The contender's ticket has changed. Subscribe to the channels of the new ticket, and
+    /// unsubscribe from those of the former.
     MoveInLine {
         /// The former ticket.
         from: Ticket,
@@ -149,37 +162,41 @@ pub enum Output {
     },
     /// Call the first waiter in the line if a seat is free, in one step.
     Call(Call),
-    /// Ask the members on the lock channel for a sign of life, as an observer does. The answers come
-    /// to the channel of the own ticket.
+    /// Ask the members on the lock channel for a sign of life, as an observer does. The answers
+    /// come to the channel of the own ticket.
     AskAlive,
-    /// Subscribe to the response channel with this token, and ping the lock channel as an observer does.
+    /// Subscribe to the response channel with this token, and ping the lock channel as an observer
+    /// does.
     AskHolder(u128),
-    /// Unsubscribe from the response channel with this token. [`AskHolder`](Self::AskHolder) has subscribed to it, to learn
-    /// whether the lock is held without joining.
+    /// Unsubscribe from the response channel with this token. [`AskHolder`](Self::AskHolder) has
+    /// subscribed to it, to learn whether the lock is held without joining.
     StopAskingHolder(u128),
     /// Publish a ping, and count its receivers.
     Ask {
-        /// The number of the ping. Each ping has its own response channel ([`Contender::reply_to`](super::Contender::reply_to)).
+        /// The number of the ping. Each ping has its own response channel
+        /// ([`Contender::reply_to`](super::Contender::reply_to)).
         number: u32,
         /// Whether to count and publish in one step ([`Count::Exact`]).
         exact: bool,
-        /// Whether to subscribe to the ping's response channel just before publishing the ping. `false` if the join has already
-        /// subscribed to it.
+        /// Whether to subscribe to the ping's response channel just before publishing the ping.
+        /// `false` if the join has already subscribed to it.
         subscribe: bool,
-        /// The numbers of earlier pings whose answers are no longer needed. Unsubscribe from their response channels after the
-        /// subscription for this ping.
+        /// The numbers of earlier pings whose answers are no longer needed. Unsubscribe from their
+        /// response channels after the subscription for this ping.
         drop: Vec<u32>,
-        /// Which members have to answer the ping, and are counted. With [`Audience::Writers`], the server always counts and
-        /// publishes in one step.
+        /// Which members have to answer the ping, and are counted. With [`Audience::Writers`], the
+        /// server always counts and publishes in one step.
         audience: Audience,
     },
-    /// List the connections whose names show that they are members of the lock channel. A member can be missing if it has not
-    /// told the others the server's id of its connection.
+    /// List the connections whose names show that they are members of the lock channel. A member
+    /// can be missing if it has not told the others the server's id of its connection.
     ListMembers,
-    /// Search for silent members that are missing from the reply to [`ListMembers`](Self::ListMembers). The contender repeats
-    /// this after each count of the members, for as long as one is missing.
+    /// Search for silent members that are missing from the reply to
+    /// [`ListMembers`](Self::ListMembers). The contender repeats this after each count of the
+    /// members, for as long as one is missing.
     FindMembers,
-    /// Ask the server which of these connections are members of this lock, by counting their presence channels.
+    /// Ask the server which of these connections are members of this lock, by counting their
+    /// presence channels.
     CheckPresence(Vec<Suspect>),
     /// Note on the server that this connection is silent, unless there is such a note.
     Note {
@@ -190,10 +207,12 @@ pub enum Output {
     },
     /// End the connection of a counted member that does not answer.
     Reap(Suspect),
-    /// Ask for the number of subscribers of the lock channel. With [`Audience::Writers`] the other readers are not counted.
+    /// Ask for the number of subscribers of the lock channel. With [`Audience::Writers`] the other
+    /// readers are not counted.
     Count(Audience),
     /// Count the waiters that are backing off, so that foreign members get their turn at the lock
-    /// ([`Contender::gives_turn`](super::Contender::gives_turn)). If there are any, that turn is still going on.
+    /// ([`Contender::gives_turn`](super::Contender::gives_turn)). If there are any, that turn is
+    /// still going on.
     LookForTurn,
     /// Answer a ping.
     Pong {
@@ -209,14 +228,17 @@ pub enum Output {
         /// The number of waiters ahead, without the holders.
         ahead: usize,
     },
-    /// The waiter has left the line, so its reported place no longer holds, and the lock may be free. The acquire must wait for
-    /// [`Queued`](Output::Queued) or a grant even past its timeout, just as it waits for the answers to its first ping.
+    /// The waiter has left the line, so its reported place no longer holds, and the lock may be
+    /// free. The acquire must wait for [`Queued`](Output::Queued) or a grant even past its timeout,
+    /// just as it waits for the answers to its first ping.
     Unqueued,
-    /// Remember whether waiters are in the line. If so, create the next contender of this lock object with
-    /// [`expecting_line`](super::Contender::expecting_line), so that it draws a ticket first instead of joining the lock channel.
+    /// Remember whether waiters are in the line. If so, create the next contender of this lock
+    /// object with [`expecting_line`](super::Contender::expecting_line), so that it draws a ticket
+    /// first instead of joining the lock channel.
     MetLine(bool),
-    /// Remember whether the lock is crowded. If so, the client's next tries (acquires that do not wait) have to ask the holder
-    /// before they join, by [`expecting_crowd`](super::Contender::expecting_crowd).
+    /// Remember whether the lock is crowded. If so, the client's next tries (acquires that do not
+    /// wait) have to ask the holder before they join, by
+    /// [`expecting_crowd`](super::Contender::expecting_crowd).
     MetCrowd(bool),
     /// Send a message to the own response channel. It has to come back.
     Verify {
@@ -231,15 +253,16 @@ pub enum Output {
     /// Leave the lock channel. In one pipeline: unsubscribe from all channels, publish the `left`
     /// event, and clear the name of the connection.
     Leave,
-    /// The waiters back off for a while (a "turn"), so that foreign members can get the lock. The next acquire of this lock
-    /// object has to wait until the turn ends. For a while after that, it has to use
-    /// [`expecting_turn`](super::Contender::expecting_turn), which checks for a further turn before the join.
+    /// The waiters back off for a while (a "turn"), so that foreign members can get the lock. The
+    /// next acquire of this lock object has to wait until the turn ends. For a while after that, it
+    /// has to use [`expecting_turn`](super::Contender::expecting_turn), which checks for a further
+    /// turn before the join.
     BackOff {
         /// Until when the lock is left to the foreign members.
         until: Time,
     },
-    /// Offer a turn to the foreign members: publish [`ChannelEvent::Turn`], unless other members have done
-    /// so several times in the last seconds.
+    /// Offer a turn to the foreign members: publish [`ChannelEvent::Turn`], unless other members
+    /// have done so several times in the last seconds.
     OfferTurn,
     /// The contender has left, and the connection is free again.
     Gone,
@@ -257,12 +280,13 @@ pub enum Phase {
     Waiting,
     /// The contender is leaving the lock channel, and goes into the line.
     EnteringLine,
-    /// The contender is off the lock channel. It waits for its ticket or, in a non-blocking acquire, for the holder's answer.
+    /// The contender is off the lock channel. It waits for its ticket or, in a non-blocking
+    /// acquire, for the holder's answer.
     DrawingTicket,
     /// The contender is off the lock channel, until the line lets it come.
     InLine,
-    /// The contender is leaving the lock channel and will join again, for example so that a foreign member can get the lock. The
-    /// server has not confirmed the leave yet.
+    /// The contender is leaving the lock channel and will join again, for example so that a foreign
+    /// member can get the lock. The server has not confirmed the leave yet.
     BackingOff,
     /// The contender is off the lock channel, and will come back.
     BackedOff,
@@ -289,7 +313,8 @@ pub enum Timer {
     Rejoin,
     /// Call the first waiter in the line if no seat is taken.
     Look,
-    /// Ask the members on the lock channel for a sign of life. If there was none, call one more waiter.
+    /// Ask the members on the lock channel for a sign of life. If there was none, call one more
+    /// waiter.
     LivenessCheck,
     /// Visit the lock channel, because no holder has answered.
     Visit,
@@ -315,7 +340,8 @@ impl Timer {
     ];
 }
 
-/// A connection that a reap scan has listed as a member of the lock. It is reaped if it stays silent.
+/// A connection that a reap scan has listed as a member of the lock. It is reaped if it stays
+/// silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Suspect {
     /// The server's id of the connection.
@@ -325,8 +351,9 @@ pub struct Suspect {
 }
 
 impl Suspect {
-    /// Returns the id in the name of the connection. If the connection has a presence channel, that channel's name contains this
-    /// id too. `None` for portalocker 3.2.0 and older, whose connection names have no id.
+    /// Returns the id in the name of the connection. If the connection has a presence channel, that
+    /// channel's name contains this id too. `None` for portalocker 3.2.0 and older, whose
+    /// connection names have no id.
     pub fn id(&self) -> Option<u128> {
         match self.known_by {
             KnownBy::Member(HolderId(id)) | KnownBy::SharedConnection(SharedConnectionId(id)) => {
@@ -336,17 +363,20 @@ impl Suspect {
         }
     }
 
-    /// Returns how long the connection may be silent before it is reaped, if the id in its name says so.
+    /// Returns how long the connection may be silent before it is reaped, if the id in its name
+    /// says so.
     pub fn announced(&self) -> Option<Duration> {
         announced_in(self.id()?)
     }
 
-    /// Returns the announced silence, plus a margin for clocks that run at different speeds. Zero if none is announced.
+    /// Returns the announced silence, plus a margin for clocks that run at different speeds. Zero
+    /// if none is announced.
     pub fn allowed_silence(&self) -> Duration {
         self.announced().map_or(Duration::ZERO, |time| time + drift_in(time))
     }
 
-    /// Tells whether the connection subscribes to a presence channel while it is on the lock channel.
+    /// Tells whether the connection subscribes to a presence channel while it is on the lock
+    /// channel.
     pub fn has_presence(&self) -> bool {
         self.is_shared() || self.announced().is_some()
     }
@@ -368,34 +398,39 @@ pub enum KnownBy {
     SharedConnection(SharedConnectionId),
 }
 
-/// Intervals and time limits. `docs/internals/timing.md` and rule 7 in `docs/internals/safety.md` explain them.
+/// Intervals and time limits. `docs/internals/timing.md` and rule 7 in `docs/internals/safety.md`
+/// explain them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
-    /// The time between two counts of the first waiter, until it has waited for long. The k-th waiter counts k times less often.
+    /// The time between two counts of the first waiter, until it has waited for long. The k-th
+    /// waiter counts k times less often.
     pub count_every: Duration,
     /// How long to wait for the answers to the first ping.
     pub ask_again: Duration,
     /// The longest time to wait for the answers to further pings. A member that is silent for this
     /// time is reaped, unless it announces a longer one.
     pub unavailable: Duration,
-    /// A contender that backs off for a foreign member stays away for one to three times this. The first
-    /// waiter counts at least once in this time.
+    /// A contender that backs off for a foreign member stays away for one to three times this. The
+    /// first waiter counts at least once in this time.
     pub check_interval: Duration,
     /// The number of waiters that stay on the lock channel. Later waiters go into the line.
     pub channel_waiters: u32,
     /// Whether the acquire gives up at once if another member comes first.
     pub non_blocking: bool,
-    /// Whether the waiter leaves a line that is too long for its timeout early enough for the next waiter to be served.
+    /// Whether the waiter leaves a line that is too long for its timeout early enough for the next
+    /// waiter to be served.
     pub leaves_early: bool,
 }
 
 impl Timing {
-    /// Returns the number of seats: `channel_waiters` and one for the holder. Nobody is called from the line while all are taken.
+    /// Returns the number of seats: `channel_waiters` and one for the holder. Nobody is called from
+    /// the line while all are taken.
     pub fn seats(&self) -> u32 {
         self.channel_waiters.saturating_add(1)
     }
 
-    /// Returns how long the server has for each step of an acquire's first attempt. That should be enough for one round trip.
+    /// Returns how long the server has for each step of an acquire's first attempt. That should be
+    /// enough for one round trip.
     pub(crate) fn step(&self) -> Duration {
         self.unavailable / 4
     }

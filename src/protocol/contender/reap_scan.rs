@@ -10,50 +10,57 @@ use crate::protocol::Time;
 use crate::protocol::id::{MemberId, SharedConnectionId};
 use crate::protocol::message::Record;
 
-/// The most pings of a scan whose response channels stay subscribed while no echo has come. Without a limit, a server that keeps
-/// losing echoes would make the subscriptions pile up.
+/// The most pings of a scan whose response channels stay subscribed while no echo has come. Without
+/// a limit, a server that keeps losing echoes would make the subscriptions pile up.
 const KEPT_WITHOUT_ECHO: u32 = 16;
 
 /// One reap scan. It may take several pings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReapScan {
-    /// The numbers of the pings for which a pong is accepted until the scan ends, even after newer pings were sent.
+    /// The numbers of the pings for which a pong is accepted until the scan ends, even after newer
+    /// pings were sent.
     kept: Range<u32>,
-    /// The number of the ping from which the members' time to answer is measured. It is the first ping that all members on the
-    /// scan's list have received.
+    /// The number of the ping from which the members' time to answer is measured. It is the first
+    /// ping that all members on the scan's list have received.
     pub(super) timed: u32,
-    /// When the time began that the members have for an answer before they are reaped. That is when the ping with the number
-    /// `timed` came back as an echo, or when a later count of presence channels showed them on the lock channel.
+    /// When the time began that the members have for an answer before they are reaped. That is when
+    /// the ping with the number `timed` came back as an echo, or when a later count of presence
+    /// channels showed them on the lock channel.
     pub(super) since: Option<Time>,
-    /// The first list: the members on the lock channel just before the scan's first ping, by the names of their connections.
+    /// The first list: the members on the lock channel just before the scan's first ping, by the
+    /// names of their connections.
     pub(super) listed: Option<Vec<Suspect>>,
     /// The members that have sent a ping or a pong during the scan, sorted.
     pub(super) heard: Vec<MemberId>,
     /// The shared connections that have sent a ping or a pong during the scan, sorted.
     pub(super) shared_ids: Vec<SharedConnectionId>,
-    /// The listed members that have been silent for longer than they may be, and are about to be reaped.
+    /// The listed members that have been silent for longer than they may be, and are about to be
+    /// reaped.
     pub(super) overdue: Vec<Suspect>,
     /// When the contender asked for the second list.
     pub(super) relisted_at: Time,
     pub(super) step: ScanStep,
-    /// How many reap scans in a row were started over because a search found members that their list had lacked.
+    /// How many reap scans in a row were started over because a search found members that their
+    /// list had lacked.
     pub(super) restarts: u8,
-    /// Compares the number of members that the server has counted with those that are listed or have answered, to tell whether
-    /// `listed` lacks one. `None` once a member's time to answer is over: members are then taken off `listed`, which spoils the
-    /// comparison.
+    /// Compares the number of members that the server has counted with those that are listed or
+    /// have answered, to tell whether `listed` lacks one. `None` once a member's time to answer is
+    /// over: members are then taken off `listed`, which spoils the comparison.
     pub(super) coverage: Option<Coverage>,
 }
 
-/// The counts that show whether a silent member is missing from the list of connections that a reap scan fetches at its start.
-/// That list is requested together with the scan's first ping. So if the list is complete, each member that the server counted
-/// for the ping is on it or answers.
+/// The counts that show whether a silent member is missing from the list of connections that a reap
+/// scan fetches at its start. That list is requested together with the scan's first ping. So if the
+/// list is complete, each member that the server counted for the ping is on it or answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Coverage {
-    /// How many answers were missing when the scan began. `None` if the server had not counted the members yet.
+    /// How many answers were missing when the scan began. `None` if the server had not counted the
+    /// members yet.
     missing_before: Option<u64>,
     /// The other members at the first ping.
     counted: u64,
-    /// The members that have answered the scan's first ping, each with the id of its shared connection if it uses one.
+    /// The members that have answered the scan's first ping, each with the id of its shared
+    /// connection if it uses one.
     answered: BTreeMap<MemberId, Option<SharedConnectionId>>,
 }
 
@@ -73,24 +80,25 @@ pub(super) enum ScanStep {
     /// The members still have time to answer.
     #[default]
     Waiting,
-    /// A silent member's time to answer is over. The cause could be a stalled server, so the contender has asked the server to
-    /// count the members. A reply shows that the server works.
+    /// A silent member's time to answer is over. The cause could be a stalled server, so the
+    /// contender has asked the server to count the members. A reply shows that the server works.
     Counting,
-    /// The count has arrived. The contender has asked for a second list of connections, to confirm the suspects before it reaps
-    /// them.
+    /// The count has arrived. The contender has asked for a second list of connections, to confirm
+    /// the suspects before it reaps them.
     Listing,
 }
 
 impl ReapScan {
-    /// Begins a reap scan whose first ping has the number `first`. `missing` is how many members have not answered so far, or
-    /// `None` if the server has not counted the members yet.
+    /// Begins a reap scan whose first ping has the number `first`. `missing` is how many members
+    /// have not answered so far, or `None` if the server has not counted the members yet.
     pub(super) fn new(first: u32, missing: Option<u64>) -> Self {
         let coverage = Some(Coverage { missing_before: missing, ..Coverage::default() });
         Self { kept: first..first, timed: first, coverage, ..Self::default() }
     }
 
-    /// Records ping `number`, and returns the pings whose response channels have to stay subscribed: those sent within `span` of
-    /// the scan's start. A scan can take hours, so not all can stay, and a slow member answers the oldest pings first.
+    /// Records ping `number`, and returns the pings whose response channels have to stay
+    /// subscribed: those sent within `span` of the scan's start. A scan can take hours, so not all
+    /// can stay, and a slow member answers the oldest pings first.
     pub(super) fn pings(&mut self, number: u32, now: Time, span: Duration) -> Range<u32> {
         let is_early = match self.since {
             Some(since) => now.saturating_sub(since) < span,
@@ -140,8 +148,9 @@ impl ReapScan {
         if number == self.first() { self.coverage.as_mut() } else { None }
     }
 
-    /// Tells whether more members are silent than the list of connections from the scan's start can account for. Answers to the
-    /// scan's first ping may still be on their way. So at most as many members count as silent as were silent before the scan.
+    /// Tells whether more members are silent than the list of connections from the scan's start can
+    /// account for. Answers to the scan's first ping may still be on their way. So at most as many
+    /// members count as silent as were silent before the scan.
     pub(super) fn lacks_members(&self) -> bool {
         let (Some(listed), Some(coverage)) = (&self.listed, &self.coverage) else { return false };
         let missing = coverage.counted.saturating_sub(coverage.answered.len() as u64);
@@ -154,7 +163,8 @@ impl ReapScan {
         self.listed.iter().flatten().copied().filter(|suspect| !self.is_alive(suspect))
     }
 
-    /// Keeps this scan from reaping the connections that `is_spared` accepts, by removing them from its list of members.
+    /// Keeps this scan from reaping the connections that `is_spared` accepts, by removing them from
+    /// its list of members.
     pub(super) fn spare(&mut self, is_spared: impl Fn(&Suspect) -> bool) {
         if let Some(listed) = &mut self.listed {
             listed.retain(|suspect| !is_spared(suspect));
@@ -172,7 +182,8 @@ impl ReapScan {
     }
 }
 
-/// The hash is for the explorer (`tests/model`), which treats scans that differ only in times and ping numbers as the same.
+/// The hash is for the explorer (`tests/model`), which treats scans that differ only in times and
+/// ping numbers as the same.
 impl Hash for ReapScan {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         (self.since.is_some(), &self.listed, &self.heard, &self.shared_ids, self.step).hash(hasher);

@@ -15,8 +15,8 @@ use crate::protocol::probe::Probe;
 pub(super) enum Stage {
     /// A non-blocking acquire has not joined yet, and asks whether a member holds the lock.
     AskingHolder {
-        /// The question whether a member holds the lock. `None` until the server has counted the members: with many readers, the
-        /// question asks only a sample of them to answer.
+        /// The question whether a member holds the lock. `None` until the server has counted the
+        /// members: with many readers, the question asks only a sample of them to answer.
         query: Option<HolderQuery>,
         /// When the acquire stops waiting for a holder to answer, and joins the lock channel.
         joins_at: Option<Time>,
@@ -38,8 +38,8 @@ pub(super) enum Stage {
     DrawingTicket,
     /// The contender is off the lock channel, until the line lets it come.
     InLine,
-    /// The contender has sent the commands to leave the lock channel, and waits for the server's confirmation. It will join
-    /// again.
+    /// The contender has sent the commands to leave the lock channel, and waits for the server's
+    /// confirmation. It will join again.
     BackingOff(Rejoin),
     /// The contender is off the lock channel, because it backs off for a foreign member.
     BackedOff(Absence),
@@ -63,20 +63,22 @@ pub(super) struct Waiting {
     pub(super) since: Time,
     /// The time of the first ping that some members have not answered.
     pub(super) asked_since: Time,
-    /// Since when answers are overdue: the time limit of a delivered ping has passed, and some members are silent.
+    /// Since when answers are overdue: the time limit of a delivered ping has passed, and some
+    /// members are silent.
     pub(super) late_since: Option<Time>,
     /// When another reader last pinged for its reap scan.
     pub(super) scan_heard_at: Option<Time>,
-    /// For a reader: how many other readers wait, by the latest count. `readers_ahead` is the lowest count that it has seen, and
-    /// so an upper limit for the waiting readers that came before it.
+    /// For a reader: how many other readers wait, by the latest count. `readers_ahead` is the
+    /// lowest count that it has seen, and so an upper limit for the waiting readers that came
+    /// before it.
     pub(super) other_readers: u32,
     pub(super) readers_ahead: Option<u32>,
     /// A random number below 65,536, which keeps waiters from acting at the same moment.
     pub(super) lot: u32,
     /// The number of repeated pings since `asked_since`.
     pub(super) repeats: u32,
-    /// Whether any ping of this wait has been answered by all members. If so, the waiter knows which connection each member uses,
-    /// except for foreign members.
+    /// Whether any ping of this wait has been answered by all members. If so, the waiter knows
+    /// which connection each member uses, except for foreign members.
     pub(super) has_met_all: bool,
     /// The reap scan, if one is under way.
     pub(super) reap_scan: Option<Box<ReapScan>>,
@@ -84,19 +86,22 @@ pub(super) struct Waiting {
     pub(super) next_notes: Time,
     /// The foreign readers that have answered the latest ping. `None` before the first answers.
     pub(super) foreign_readers: Option<Vec<MemberId>>,
-    /// How often the waiter has repeated its ping early, because the only missing pongs were those of members that had left.
-    /// `HURRIES` limits this number. It is reset when all members have answered.
+    /// How often the waiter has repeated its ping early, because the only missing pongs were those
+    /// of members that had left. `HURRIES` limits this number. It is reset when all members have
+    /// answered.
     pub(super) hurries: u32,
-    /// When the waiter first repeated a ping early, because members had left while it waited for their answers. The reap scan is
-    /// also timed from here, or constant coming and going could put it off for ever.
+    /// When the waiter first repeated a ping early, because members had left while it waited for
+    /// their answers. The reap scan is also timed from here, or constant coming and going could put
+    /// it off for ever.
     pub(super) hurried_since: Option<Time>,
-    /// Whether a foreign member has pinged, or a holder has returned, since the latest ping. That ping may have missed this
-    /// member, so its answers must not lead to a grant.
+    /// Whether a foreign member has pinged, or a holder has returned, since the latest ping. That
+    /// ping may have missed this member, so its answers must not lead to a grant.
     pub(super) needs_new_ping: bool,
     pub(super) counted_at: Time,
     /// The last change in the queue: a member left, or all members had answered.
     pub(super) queue_changed_at: Time,
-    /// The time of the latest ping of a member ahead. Its ping checks all members, so this waiter can skip its own check.
+    /// The time of the latest ping of a member ahead. Its ping checks all members, so this waiter
+    /// can skip its own check.
     pub(super) checked_at: Time,
 }
 
@@ -132,7 +137,8 @@ impl Waiting {
 /// How a contender comes back to the lock channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rejoin {
-    /// At once, with this id. A higher id than before puts the contender after the members that came before it.
+    /// At once, with this id. A higher id than before puts the contender after the members that
+    /// came before it.
     As(HolderId),
     /// After a foreign member has had time to take the lock.
     Later(Option<ForeignTurn>),
@@ -147,7 +153,8 @@ pub(super) struct Absence {
 }
 
 impl Absence {
-    /// Returns the state of a contender that asks, before its first join, whether waiters are backing off for foreign members.
+    /// Returns the state of a contender that asks, before its first join, whether waiters are
+    /// backing off for foreign members.
     pub(super) fn before_join() -> Self {
         let turn = ForeignTurn { until: Time::MAX, of: ForeignMembers::BeforeJoin };
         Self { since: Time::ZERO, counted_at: Time::ZERO, turn: Some(turn) }
@@ -169,20 +176,22 @@ pub(super) struct ForeignTurn {
 /// The foreign members whose turn it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ForeignMembers {
-    /// Members of a portalocker newer than 3.2 come to the lock channel again and again, and leave it between two attempts.
+    /// Members of a portalocker newer than 3.2 come to the lock channel again and again, and leave
+    /// it between two attempts.
     OnChannel,
-    /// The waiters back off for a member of portalocker 3.2 or older, which waits without joining the lock channel. `was_empty`
-    /// says that the channel has been seen empty since. The next member on it is then that foreign member, or has come in its
-    /// place. The waiters stop backing off when it leaves.
+    /// The waiters back off for a member of portalocker 3.2 or older, which waits without joining
+    /// the lock channel. `was_empty` says that the channel has been seen empty since. The next
+    /// member on it is then that foreign member, or has come in its place. The waiters stop backing
+    /// off when it leaves.
     OffChannel { was_empty: bool },
-    /// Before its first join, the contender has found other waiters backing off for foreign members of the kind `OnChannel`. It
-    /// stays off the lock channel too, and joins when those waiters do.
+    /// Before its first join, the contender has found other waiters backing off for foreign members
+    /// of the kind `OnChannel`. It stays off the lock channel too, and joins when those waiters do.
     BeforeJoin,
 }
 
 impl ForeignTurn {
-    /// Tells whether the contender has to stay off the lock channel for longer, so that foreign members can get the lock.
-    /// `members` is the latest count of the channel's subscribers.
+    /// Tells whether the contender has to stay off the lock channel for longer, so that foreign
+    /// members can get the lock. `members` is the latest count of the channel's subscribers.
     pub(super) fn lasts(&mut self, now: Time, members: u64) -> bool {
         if now >= self.until {
             return false;
@@ -225,7 +234,8 @@ impl Stage {
     }
 }
 
-/// The hash is for the explorer (`tests/model`), which treats stages that differ only in their times as the same.
+/// The hash is for the explorer (`tests/model`), which treats stages that differ only in their
+/// times as the same.
 impl Hash for Stage {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.phase().hash(hasher);

@@ -1,8 +1,9 @@
 //! Whether a grant counts, and until when.
 //!
-//! A [`Contender`](super::Contender) decides who is next among the members of a lock channel. Only a [`HoldMachine`] reports that grant
-//! to the program. It first waits until no other hold's entry is in the way, and until it has what it needs: its reservation, a
-//! fencing token, and a recent answer of the server. [`Deadline`] says how long the program may then rely on the lock.
+//! A [`Contender`](super::Contender) decides who is next among the members of a lock channel. Only
+//! a [`HoldMachine`] reports that grant to the program. It first waits until no other hold's entry
+//! is in the way, and until it has what it needs: its reservation, a fencing token, and a recent
+//! answer of the server. [`Deadline`] says how long the program may then rely on the lock.
 //!
 //! Tell the hold each [`Input`], and carry out its [`Output`]s. Start with [`HoldMachine::handle`].
 

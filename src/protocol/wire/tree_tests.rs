@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use super::*;
 
-/// Pieces that make a message odd: escapes, repeated keys, large numbers, nesting and invalid UTF-8.
+/// Pieces that make a message odd: escapes, repeated keys, large numbers, nesting and invalid
+/// UTF-8.
 const PIECES: &[&[u8]] = &[
     br#""queue":2,"#,
     br#","queue":1.0"#,

@@ -1,4 +1,5 @@
-//! The settings of a semaphore, and the numbers, names and options of the locks that it consists of.
+//! The settings of a semaphore, and the numbers, names and options of the locks that it consists
+//! of.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,13 +10,13 @@ use crate::lock::driver::{Limit, Refusals, Refused};
 use crate::protocol::shape::{Role, Shape};
 use crate::protocol::{Mode, Names};
 
-/// The indexes of a semaphore's parts. `PLAIN` is the gate: the lock with the semaphore's own name. `BUSY_GATE` is the same lock
-/// without `fail_when_locked`. A try uses that one to queue at the gate, because a permit may be free although other clients are
-/// at the gate.
+/// The indexes of a semaphore's parts. `PLAIN` is the gate: the lock with the semaphore's own name.
+/// `BUSY_GATE` is the same lock without `fail_when_locked`. A try uses that one to queue at the
+/// gate, because a permit may be free although other clients are at the gate.
 pub(super) const PLAIN: usize = 0;
 pub(super) const BUSY_GATE: usize = 1;
-/// The lobby is a lock that all clients can hold at once, as readers. It only gives them a connection on which to count the
-/// slots.
+/// The lobby is a lock that all clients can hold at once, as readers. It only gives them a
+/// connection on which to count the slots.
 pub(super) const LOBBY: usize = 2;
 pub(super) const SIZE: usize = 3;
 pub(super) const SLOTS: usize = 4;
@@ -48,7 +49,8 @@ impl SemaphoreConfig {
                 options.take
             )));
         }
-        // Check the two longest names now. The parts are built later, and a name that is too long would only fail an acquire.
+        // Check the two longest names now. The parts are built later, and a name that is too long
+        // would only fail an acquire.
         let size =
             shape.size().map(|size| size.under(&plain)).transpose().map_err(Error::invalid)?;
         Role::Slot(permits - 1).under(&plain).map_err(Error::invalid)?;
@@ -97,8 +99,9 @@ impl SemaphoreConfig {
             options.fencing(false).fencing_clock(false);
         }
         if matches!(self.shape, Shape::Semaphore(_)) && part < SIZE {
-            // This part is a gate. It gets no reservation, because the slots alone limit the number of holders. If a waiter
-            // crashed while it held the gate, its reservation would block all waiters behind it.
+            // This part is a gate. It gets no reservation, because the slots alone limit the number
+            // of holders. If a waiter crashed while it held the gate, its reservation would block
+            // all waiters behind it.
             options.reconnect(false).is_gate = true;
         }
         options.fail_when_locked &= part != BUSY_GATE;
@@ -113,9 +116,9 @@ impl SemaphoreConfig {
         Ok((names.with_size_of(&self.plain), options))
     }
 
-    /// Whether an acquire that does not wait may fail after merely counting the slots, because this client was just refused a
-    /// permit. Otherwise it joins all slots. That takes ten commands for each, but is the only way to find silent holders and
-    /// pauses.
+    /// Whether an acquire that does not wait may fail after merely counting the slots, because this
+    /// client was just refused a permit. Otherwise it joins all slots. That takes ten commands for
+    /// each, but is the only way to find silent holders and pauses.
     pub(super) fn repeats_refusal(&self, limit: Limit, now: Instant) -> bool {
         self.is_try(limit) && self.refusals.has(&self.refusal(), now)
     }
@@ -124,7 +127,8 @@ impl SemaphoreConfig {
         Refused::Permit(self.name.clone(), self.shape.slots())
     }
 
-    /// Rewords a part's error so that it speaks of permits and not of one lock. Also notes a refusal, for `repeats_refusal`.
+    /// Rewords a part's error so that it speaks of permits and not of one lock. Also notes a
+    /// refusal, for `repeats_refusal`.
     pub(super) fn fail(&self, error: Error, now: Instant) -> Error {
         let (name, take) = (&self.name, self.take());
         let text = match (error.status(), take) {

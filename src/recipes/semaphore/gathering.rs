@@ -6,12 +6,14 @@ use super::config::{PLAIN, SLOTS, SemaphoreConfig, is_taken};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
-/// The search for slots. It joins free slots only if they, with the ones it holds, are enough for the acquire, and it joins no
-/// more of them than it needs. Otherwise it would keep slots from other clients while it waits for the rest.
+/// The search for slots. It joins free slots only if they, with the ones it holds, are enough for
+/// the acquire, and it joins no more of them than it needs. Otherwise it would keep slots from
+/// other clients while it waits for the rest.
 pub(super) struct Gathering {
     /// The slots that the acquire waits for or holds.
     open: Vec<OpenSlot>,
-    /// The slots that the acquire has not asked for yet: those that looked free, in order of preference, and the others.
+    /// The slots that the acquire has not asked for yet: those that looked free, in order of
+    /// preference, and the others.
     free: Vec<usize>,
     used: Vec<usize>,
 }
@@ -19,8 +21,8 @@ pub(super) struct Gathering {
 #[derive(Clone, Copy)]
 struct OpenSlot {
     slot: usize,
-    /// For a slot that looked free: by when the grant should have come. After that a member may be silent, so another slot is
-    /// tried.
+    /// For a slot that looked free: by when the grant should have come. After that a member may be
+    /// silent, so another slot is tried.
     expected_by: Option<Instant>,
 }
 
@@ -30,7 +32,8 @@ impl Gathering {
         Self { open: Vec::new(), free, used }
     }
 
-    /// Continues the search. Returns the sorted slots once enough are held. Fails when too few are left to wait for.
+    /// Continues the search. Returns the sorted slots once enough are held. Fails when too few are
+    /// left to wait for.
     pub(super) fn advance(
         &mut self,
         config: &SemaphoreConfig,
@@ -66,8 +69,9 @@ impl Gathering {
                     return Ok(Some(held));
                 }
             }
-            // During a new master's pause, even the slots that look free are not granted. Treat them as used, so that the client
-            // waits at all slots at once. Trying them one by one would cost a round trip each.
+            // During a new master's pause, even the slots that look free are not granted. Treat
+            // them as used, so that the client waits at all slots at once. Trying them one by one
+            // would cost a round trip each.
             if is_paused {
                 self.used.append(&mut self.free);
             }
@@ -87,7 +91,8 @@ impl Gathering {
         }
     }
 
-    /// The number of slots at which the acquire is known to wait for another client, and not for a pause.
+    /// The number of slots at which the acquire is known to wait for another client, and not for a
+    /// pause.
     pub(super) fn queued(&self, parts: &dyn Parts) -> usize {
         let statuses = self.open.iter().map(|open| parts.wait_status(SLOTS + open.slot));
         statuses.filter(|slot| slot.is_queued && slot.pause_ends.is_none()).count()
@@ -98,8 +103,8 @@ impl Gathering {
     }
 }
 
-/// The inner locks that a holder of this slot needs, in the order in which they are acquired. Slot 0 of a job's places also needs
-/// the plain lock with the job's name.
+/// The inner locks that a holder of this slot needs, in the order in which they are acquired. Slot
+/// 0 of a job's places also needs the plain lock with the job's name.
 fn parts_of(
     slot: usize,
     config: &SemaphoreConfig,

@@ -1,5 +1,5 @@
-//! The fast path of a semaphore: while nobody waits, clients skip the gate and look for free slots in parallel. That stores
-//! nothing on the server.
+//! The fast path of a semaphore: while nobody waits, clients skip the gate and look for free slots
+//! in parallel. That stores nothing on the server.
 
 use super::config::{LOBBY, SemaphoreConfig};
 use super::queue::Entrance;
@@ -11,8 +11,8 @@ use crate::lock::driver::{Limit, Parts};
 /// How many slots a client tries before it queues.
 const MOST_TRIES: usize = 16;
 
-/// How the fast path of a semaphore ends, in which a client tries free slots without queueing at the gate: with a slot, or with
-/// the client having to queue.
+/// How the fast path of a semaphore ends, in which a client tries free slots without queueing at
+/// the gate: with a slot, or with the client having to queue.
 pub(super) enum Exit {
     /// The client holds this slot.
     Seated(usize),
@@ -55,8 +55,9 @@ impl Lobby {
                     self.step = Step::Counting(Counting::new(LOBBY, scope));
                 }
                 Step::Counting(counting) => {
-                    // The first count of the slots is sent together with the join, so its answer cannot come before the join's.
-                    // The join has its own time limit. So keep restarting the count's time limit until the join is done.
+                    // The first count of the slots is sent together with the join, so its answer
+                    // cannot come before the join's. The join has its own time limit. So keep
+                    // restarting the count's time limit until the join is done.
                     if !has_joined {
                         counting.postpone();
                     }
@@ -83,8 +84,8 @@ impl Lobby {
         }
     }
 
-    /// Chooses the next step after a count. The first try takes the lowest free slot, and later tries a random one, so that many
-    /// clients do not all collide again.
+    /// Chooses the next step after a count. The first try takes the lowest free slot, and later
+    /// tries a random one, so that many clients do not all collide again.
     fn choose(
         &mut self,
         count: SlotCount,

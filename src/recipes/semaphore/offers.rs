@@ -1,5 +1,6 @@
-//! A waiter's ticket for offers. The server offers free slots to the lowest tickets, so that many waiters take theirs side by
-//! side. Whatever goes wrong here, the waiter still has its place at the gate.
+//! A waiter's ticket for offers. The server offers free slots to the lowest tickets, so that many
+//! waiters take theirs side by side. Whatever goes wrong here, the waiter still has its place at
+//! the gate.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,24 +12,26 @@ use crate::protocol::Names;
 use crate::protocol::shape::Role;
 use crate::redis::resp::{OfferNews, OfferStep};
 
-/// How often the waiter that holds the gate runs the script for offers. These runs find the slots of holders that have crashed,
-/// or have released without running the script.
+/// How often the waiter that holds the gate runs the script for offers. These runs find the slots
+/// of holders that have crashed, or have released without running the script.
 const FIRST_CALLS_EVERY: Duration = Duration::from_millis(22);
-/// After at most this many runs of the script, the gate's holder stops asking for offers, and joins all slots to wait there. For
-/// each slot, joining costs the server about as much as two runs.
+/// After at most this many runs of the script, the gate's holder stops asking for offers, and joins
+/// all slots to wait there. For each slot, joining costs the server about as much as two runs.
 const FIRST_CALLS: usize = 10;
-/// How often other waiters run the script, in case the gate's holder has stalled. The time is multiplied by the waiter's place in
-/// the queue, and doubles with each run that finds it at the same place.
+/// How often other waiters run the script, in case the gate's holder has stalled. The time is
+/// multiplied by the waiter's place in the queue, and doubles with each run that finds it at the
+/// same place.
 const OTHERS_CALL_EVERY: Duration = Duration::from_secs(1);
 const MOST_DOUBLINGS: u32 = 6;
-/// A release asks the server to offer its slot to a waiter. At random, this many releases in `permits` have it examine all slots
-/// instead, because some holders release or crash without asking. So that costs about this many slots for each release, on
-/// average.
+/// A release asks the server to offer its slot to a waiter. At random, this many releases in
+/// `permits` have it examine all slots instead, because some holders release or crash without
+/// asking. So that costs about this many slots for each release, on average.
 const SLOTS_PER_RELEASE: usize = 8;
 /// For how long a client does without offers after the server has forbidden them.
 const FORBIDDEN_FOR: Duration = Duration::from_secs(60);
 
-/// Runs the Lua script that offers a semaphore's free slots to its first waiters, always on the same connection.
+/// Runs the Lua script that offers a semaphore's free slots to its first waiters, always on the
+/// same connection.
 pub(super) struct OfferQueue {
     lobby: Arc<Names>,
     connection: ConnectionId,
@@ -39,9 +42,10 @@ impl OfferQueue {
         Some(Self { lobby: Arc::new(Role::Lobby.under(&config.plain).ok()?), connection })
     }
 
-    /// After a release, tells the server to offer the released slots to waiters; `slot` is the first of them. If the hold had
-    /// several slots, the server is asked to offer all free ones. The same happens at random after other releases, to find the
-    /// slots of holders that have crashed or have released without telling the server.
+    /// After a release, tells the server to offer the released slots to waiters; `slot` is the
+    /// first of them. If the hold had several slots, the server is asked to offer all free ones.
+    /// The same happens at random after other releases, to find the slots of holders that have
+    /// crashed or have released without telling the server.
     pub(super) fn pass(&self, slot: u32, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let is_for_all =
             config.take() > 1 || parts.random() as usize % config.permits() < SLOTS_PER_RELEASE;
@@ -67,12 +71,15 @@ impl OfferQueue {
 
 /// One waiter's state in the queue for offers.
 pub(super) struct Offers {
-    /// Whether the waiter accepts offers. If not, its ticket only keeps later waiters from passing it.
+    /// Whether the waiter accepts offers. If not, its ticket only keeps later waiters from passing
+    /// it.
     takes_offers: bool,
-    /// Whether the waiter draws no ticket: the server forbids the script, or there is only one permit.
+    /// Whether the waiter draws no ticket: the server forbids the script, or there is only one
+    /// permit.
     is_off: bool,
     ticket: Option<Ticket>,
-    /// How many of the waiter's tickets the server has lost or refused, and when the waiter draws the next one.
+    /// How many of the waiter's tickets the server has lost or refused, and when the waiter draws
+    /// the next one.
     lost: u32,
     draws_at: Instant,
     /// How many more times the waiter may run the script at the short interval `FIRST_CALLS_EVERY`.
@@ -85,7 +92,8 @@ pub(super) struct Offers {
     pub(super) round_trip: Duration,
 }
 
-/// A waiter's place in the queue for offers. It is lost when the connection on which it was drawn ends.
+/// A waiter's place in the queue for offers. It is lost when the connection on which it was drawn
+/// ends.
 struct Ticket {
     queue: OfferQueue,
     mailbox: Mailbox,
@@ -94,18 +102,20 @@ struct Ticket {
     number: Option<u64>,
     /// When the latest run of the script was answered. `None` while an answer is outstanding.
     answered_at: Option<Instant>,
-    /// When to ask the server for an offer (`OfferStep::Enter`): after drawing the ticket, and again after declining an offer.
+    /// When to ask the server for an offer (`OfferStep::Enter`): after drawing the ticket, and
+    /// again after declining an offer.
     enters_at: Option<Instant>,
     /// The slot that the server has offered, until the waiter declines it.
     offer: Option<usize>,
     ahead: u64,
-    /// How many answers of the server in a row have shown the same number of waiters `ahead`, up to `MOST_DOUBLINGS`. Each one
-    /// doubles the time until the waiter runs the script for offers again.
+    /// How many answers of the server in a row have shown the same number of waiters `ahead`, up to
+    /// `MOST_DOUBLINGS`. Each one doubles the time until the waiter runs the script for offers
+    /// again.
     stays: u32,
     is_full: bool,
     is_behind_blocked: bool,
-    /// Whether this waiter shows later waiters that it is blocked: it waits for holders although some slots are free. They must
-    /// not pass it, so they cannot use those slots either.
+    /// Whether this waiter shows later waiters that it is blocked: it waits for holders although
+    /// some slots are free. They must not pass it, so they cannot use those slots either.
     is_blocked: bool,
 }
 
@@ -127,8 +137,9 @@ impl Offers {
         }
     }
 
-    /// Reads the server's responses, and runs the script for offers if that is due, on the connection of the inner lock `gate`.
-    /// With `is_eager` the script runs at short intervals: for the gate's holder, and for an acquire that does not wait.
+    /// Reads the server's responses, and runs the script for offers if that is due, on the
+    /// connection of the inner lock `gate`. With `is_eager` the script runs at short intervals: for
+    /// the gate's holder, and for an acquire that does not wait.
     pub(super) fn poll(
         &mut self,
         gate: usize,
@@ -227,13 +238,14 @@ impl Offers {
         self.ticket.as_ref().is_some_and(|ticket| ticket.is_full)
     }
 
-    /// Whether an earlier waiter was waiting for holders at the latest run of the script. Nobody may pass that waiter.
+    /// Whether an earlier waiter was waiting for holders at the latest run of the script. Nobody
+    /// may pass that waiter.
     pub(super) fn is_behind_blocked(&self) -> bool {
         self.ticket.as_ref().is_some_and(|ticket| ticket.is_behind_blocked)
     }
 
-    /// Tells later waiters whether this one waits for holders to release. If so, later acquires that do not wait fail at once,
-    /// even if some slots look free: they must not pass this waiter.
+    /// Tells later waiters whether this one waits for holders to release. If so, later acquires
+    /// that do not wait fail at once, even if some slots look free: they must not pass this waiter.
     pub(super) fn show_blocked(
         &mut self,
         is_blocked: bool,
@@ -248,7 +260,8 @@ impl Offers {
         }
     }
 
-    /// Whether an offer is still likely enough that the gate's holder should wait for one, and not join the slots itself.
+    /// Whether an offer is still likely enough that the gate's holder should wait for one, and not
+    /// join the slots itself.
     pub(super) fn is_promising(&self) -> bool {
         let may_hear = |ticket: &Ticket| {
             (self.calls_left > 0 || ticket.answered_at.is_none()) && !ticket.mailbox.is_delayed()
@@ -256,8 +269,8 @@ impl Offers {
         self.takes_offers && self.declined < 2 && self.ticket.as_ref().is_some_and(may_hear)
     }
 
-    /// Rejects the offer, and asks for another. During a pause the server offers the same slot again and again, so each request
-    /// is delayed longer.
+    /// Rejects the offer, and asks for another. During a pause the server offers the same slot
+    /// again and again, so each request is delayed longer.
     pub(super) fn decline(&mut self, now: Instant) {
         if let Some(ticket) = &mut self.ticket {
             let delay = back_off(FIRST_CALLS_EVERY, self.declined);
@@ -277,8 +290,8 @@ impl Offers {
         }
     }
 
-    /// Gives up the ticket. `has_blocked` says that this waiter may have kept free slots from later waiters. The server is then
-    /// told to offer those slots.
+    /// Gives up the ticket. `has_blocked` says that this waiter may have kept free slots from later
+    /// waiters. The server is then told to offer those slots.
     pub(super) fn leave(
         &mut self,
         has_blocked: bool,

@@ -1,10 +1,13 @@
-//! The places of a job whose concurrency is limited: a resizable semaphore whose slot 0 is also the plain lock with its name.
+//! The places of a job whose concurrency is limited: a resizable semaphore whose slot 0 is also the
+//! plain lock with its name.
 //!
-//! So the limit also holds between clients with different numbers of places, and beside clients that use a plain lock for one
-//! place and a semaphore for more. The plain lock cannot serve as a gate, so waiters queue at the slots.
+//! So the limit also holds between clients with different numbers of places, and beside clients
+//! that use a plain lock for one place and a semaphore for more. The plain lock cannot serve as a
+//! gate, so waiters queue at the slots.
 //!
-//! Holders show their number of places in the name of a shared lock, the size lock. That name differs from a semaphore's size
-//! lock, because clients of a semaphore fail if they see another number than their own.
+//! Holders show their number of places in the name of a shared lock, the size lock. That name
+//! differs from a semaphore's size lock, because clients of a semaphore fail if they see another
+//! number than their own.
 
 use std::sync::Arc;
 
@@ -19,11 +22,13 @@ use crate::protocol::Names;
 use crate::protocol::shape::Shape;
 
 impl Client {
-    /// Makes a lock object for one of 1 to [`MAX_PERMITS`](crate::MAX_PERMITS) places, for job queues. It is a
-    /// [resizable](LockOptions::resizable) [semaphore](Self::semaphore) whose slot 0 is also the plain lock with this name.
-    /// With one place, the fencing token is that of the plain lock, and there is no slot.
+    /// Makes a lock object for one of 1 to [`MAX_PERMITS`](crate::MAX_PERMITS) places, for job
+    /// queues. It is a [resizable](LockOptions::resizable) [semaphore](Self::semaphore) whose slot
+    /// 0 is also the plain lock with this name. With one place, the fencing token is that of the
+    /// plain lock, and there is no slot.
     ///
-    /// A waiter waits at every place, so it costs the server as much as `places` waiters for a plain lock. Few should wait.
+    /// A waiter waits at every place, so it costs the server as much as `places` waiters for a
+    /// plain lock. Few should wait.
     ///
     /// # Errors
     /// As [`semaphore`](Self::semaphore). `take` has to be 1.
@@ -97,8 +102,9 @@ impl Places {
                         return Ok(None);
                     };
                     count.refuse_again(config, limit, parts.now())?;
-                    // Try the lowest free slot first. Other clients may pick the same one, so go through the remaining slots from
-                    // a random starting point. Otherwise those clients would collide at each further slot too.
+                    // Try the lowest free slot first. Other clients may pick the same one, so go
+                    // through the remaining slots from a random starting point. Otherwise those
+                    // clients would collide at each further slot too.
                     if let [_, rest @ ..] = &mut count.free[..] {
                         rest.rotate_left(parts.random() as usize % rest.len().max(1));
                     }

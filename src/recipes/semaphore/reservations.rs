@@ -1,5 +1,6 @@
-//! With `reconnect`, a waiter at a semaphore's gate asks about the slots' reservations. It learns how many permits are held,
-//! whether a new master pauses, and how long the holders may stay silent. After a failover, the waiter has to pause that long.
+//! With `reconnect`, a waiter at a semaphore's gate asks about the slots' reservations. It learns
+//! how many permits are held, whether a new master pauses, and how long the holders may stay
+//! silent. After a failover, the waiter has to pause that long.
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +12,12 @@ use crate::protocol::shape::slots_under;
 
 /// The time between two questions, for the waiters at the front of the queue.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// The time between two questions grows by `ASK_EVERY` for each group of this many waiters ahead. So a long queue costs the
-/// server little more than a short one.
+/// The time between two questions grows by `ASK_EVERY` for each group of this many waiters ahead.
+/// So a long queue costs the server little more than a short one.
 const WAITERS_PER_STEP: usize = 4;
 
-/// What one waiter at a semaphore's gate has asked the server about the reservations of the slots, and the latest answer.
+/// What one waiter at a semaphore's gate has asked the server about the reservations of the slots,
+/// and the latest answer.
 #[derive(Default)]
 pub(super) struct Reservations {
     mailbox: Option<Mailbox>,
@@ -35,8 +37,8 @@ struct Answer {
 }
 
 impl Reservations {
-    /// Reads the server's answer about the slots' reservations, if it has come, and asks again when that is due. `gate` is the
-    /// number of the part at which this client waits.
+    /// Reads the server's answer about the slots' reservations, if it has come, and asks again when
+    /// that is due. `gate` is the number of the part at which this client waits.
     pub(super) fn poll(&mut self, gate: usize, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let response = self.mailbox.as_ref().and_then(Mailbox::take);
         if let Some((asked, Response::Holders(holders))) = self.asked.zip(response) {
@@ -74,10 +76,11 @@ impl Reservations {
         }
     }
 
-    /// Whether all permits are really held. `is_crowded` says that a count has found too few slots without members. That is no
-    /// proof, because a member need not be a holder: during a pause the first waiter joins all slots, and takes some time to
-    /// leave them. So this asks the server for the slots' reservations. Holders without `reconnect` have none, so the permits
-    /// also count as held if the slots stay crowded for long enough.
+    /// Whether all permits are really held. `is_crowded` says that a count has found too few slots
+    /// without members. That is no proof, because a member need not be a holder: during a pause the
+    /// first waiter joins all slots, and takes some time to leave them. So this asks the server for
+    /// the slots' reservations. Holders without `reconnect` have none, so the permits also count as
+    /// held if the slots stay crowded for long enough.
     pub(super) fn are_all_held(
         &mut self,
         is_crowded: bool,
@@ -103,7 +106,8 @@ impl Reservations {
         self.latest.filter(|answer| !answer.is_full)?.pause_ends
     }
 
-    /// Reports the pause and returns its error, if the client waits because of a pause that has not ended.
+    /// Reports the pause and returns its error, if the client waits because of a pause that has not
+    /// ended.
     pub(super) fn pause(&self, gate: usize, parts: &mut dyn Parts) -> Option<Error> {
         let end = self.pause_ends()?;
         (parts.now() < end).then(|| parts.report_pause(gate, end))

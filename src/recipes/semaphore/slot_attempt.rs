@@ -7,9 +7,10 @@ use super::slot_count::{Counting, Scope};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
-/// Checks that no other client has a different number of permits. Each number has a "size lock", which its clients hold as
-/// readers. This joins ours, and counts the members of the others in the same round trip. The server runs the count after the
-/// join. So of two clients that come at the same time with different numbers, at least one sees the other.
+/// Checks that no other client has a different number of permits. Each number has a "size lock",
+/// which its clients hold as readers. This joins ours, and counts the members of the others in the
+/// same round trip. The server runs the count after the join. So of two clients that come at the
+/// same time with different numbers, at least one sees the other.
 pub(super) enum SizeCheck {
     Open { counting: Counting, is_held: bool },
     Agreed,
@@ -17,8 +18,8 @@ pub(super) enum SizeCheck {
 }
 
 impl SizeCheck {
-    /// Begins the check that no client uses a different number of permits. With `yields`, the check also fails if any client
-    /// waits at the gate, whatever its number.
+    /// Begins the check that no client uses a different number of permits. With `yields`, the check
+    /// also fails if any client waits at the gate, whatever its number.
     pub(super) fn new(yields: bool) -> Self {
         let scope = Scope { sizes: true, queue: yields, ..Scope::default() };
         Self::Open { counting: Counting::new(SIZE, scope), is_held: false }
@@ -38,8 +39,8 @@ impl SizeCheck {
             }
             return Ok(());
         }
-        // Count again after each join. While we were off the size lock, a client with another number may have come and seen
-        // nobody.
+        // Count again after each join. While we were off the size lock, a client with another
+        // number may have come and seen nobody.
         if parts.take_joined(SIZE) {
             counting.repeat();
         }
@@ -70,9 +71,10 @@ pub(super) struct SlotAttempt {
 }
 
 impl SlotAttempt {
-    /// `is_first` says that no other client was seen with our number of permits. The attempt then gives up if any client is at
-    /// the gate, because that client may have another number. Up to version 0.4.0, a client checks the size locks of others only
-    /// before it joins its own. So it could miss our number while we miss its number.
+    /// `is_first` says that no other client was seen with our number of permits. The attempt then
+    /// gives up if any client is at the gate, because that client may have another number. Up to
+    /// version 0.4.0, a client checks the size locks of others only before it joins its own. So it
+    /// could miss our number while we miss its number.
     pub(super) fn new(slot: usize, is_first: bool) -> Self {
         Self { slot, size: SizeCheck::new(is_first), answer_by: None }
     }
@@ -108,8 +110,9 @@ impl SlotAttempt {
         Ok(match self.size {
             SizeCheck::Disputed => Some(Outcome::OtherSize),
             SizeCheck::Agreed if is_held => Some(Outcome::Held),
-            // The server has answered the check of the number of permits, so it works. Yet the slot is neither granted nor
-            // refused, so one of its members may be silent. Wait a limited time, and then treat the slot as taken.
+            // The server has answered the check of the number of permits, so it works. Yet the slot
+            // is neither granted nor refused, so one of its members may be silent. Wait a limited
+            // time, and then treat the slot as taken.
             SizeCheck::Agreed => {
                 let answer_by = *self.answer_by.get_or_insert(parts.now() + config.patience());
                 parts.is_due(answer_by).then_some(Outcome::Taken)

@@ -12,18 +12,18 @@ use crate::redis::resp::ChannelList;
 /// The time before a count that the server has refused is repeated.
 const AFTER_REFUSAL: Duration = Duration::from_millis(250);
 
-/// Selects what a client asks the server about a semaphore: on which channels it counts the subscribers, and which keys it
-/// checks. The reply is cheapest to read if none of them is in use.
+/// Selects what a client asks the server about a semaphore: on which channels it counts the
+/// subscribers, and which keys it checks. The reply is cheapest to read if none of them is in use.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scope {
-    /// Whether to ask which slots have members, whether any client is at the gate or in its line, and whether any client is at
-    /// the size lock for our number of permits.
+    /// Whether to ask which slots have members, whether any client is at the gate or in its line,
+    /// and whether any client is at the size lock for our number of permits.
     pub(super) slots: bool,
-    /// Whether to ask for the slots' periods and reservations too. If there are any, it takes a second round trip to learn which
-    /// slots have them.
+    /// Whether to ask for the slots' periods and reservations too. If there are any, it takes a
+    /// second round trip to learn which slots have them.
     pub(super) entries: bool,
-    /// The size locks, which show whether any client has another number of permits. There is one for each possible number, so
-    /// they are most of the cost.
+    /// The size locks, which show whether any client has another number of permits. There is one
+    /// for each possible number, so they are most of the cost.
     pub(super) sizes: bool,
     /// Whether to ask if any client is at the gate or in its line. `slots` includes this question.
     pub(super) queue: bool,
@@ -35,7 +35,8 @@ pub(super) struct SlotCount {
     /// The slots that look free.
     pub(super) free: Vec<usize>,
     pub(super) has_queue: bool,
-    /// Whether any slot has a member. `has_own_size` says whether any client uses the same number of permits as this one.
+    /// Whether any slot has a member. `has_own_size` says whether any client uses the same number
+    /// of permits as this one.
     pub(super) has_members: bool,
     pub(super) has_own_size: bool,
     /// Another number of permits that some client has.
@@ -43,8 +44,8 @@ pub(super) struct SlotCount {
 }
 
 impl SlotCount {
-    /// Fails an acquire that does not wait if too few slots look free, and this client was just refused a permit. That saves
-    /// joining all slots only to be refused again.
+    /// Fails an acquire that does not wait if too few slots look free, and this client was just
+    /// refused a permit. That saves joining all slots only to be refused again.
     pub(super) fn refuse_again(
         &self,
         config: &SemaphoreConfig,
@@ -58,20 +59,20 @@ impl SlotCount {
     }
 }
 
-/// A request for the number of used slots. It is sent on the connection of the semaphore's inner lock `part`, and sent again
-/// if that lock gets another connection.
+/// A request for the number of used slots. It is sent on the connection of the semaphore's inner
+/// lock `part`, and sent again if that lock gets another connection.
 pub(super) struct Counting {
     part: usize,
     scope: Scope,
-    /// Whether the count has a low priority on its connection, because many acquires may send one at once. `false` for the gate's
-    /// holder, since the whole queue waits for its count.
+    /// Whether the count has a low priority on its connection, because many acquires may send one
+    /// at once. `false` for the gate's holder, since the whole queue waits for its count.
     is_of_crowd: bool,
     mailbox: Option<Mailbox>,
     /// When the server has to have answered, and when it may be asked again after a refusal.
     answer_by: Option<Instant>,
     rests_until: Option<Instant>,
-    /// The result of the first round trip, kept here while a second one asks which slots have the entries (reservations or
-    /// periods) that were counted.
+    /// The result of the first round trip, kept here while a second one asks which slots have the
+    /// entries (reservations or periods) that were counted.
     partial: Option<SlotCount>,
 }
 
@@ -98,8 +99,8 @@ impl Counting {
         self.mailbox = None;
     }
 
-    /// Returns the count once it has come. Fails with `Unresponsive` if the server has not answered within the unavailable
-    /// timeout, and the acquire's timeout is over too.
+    /// Returns the count once it has come. Fails with `Unresponsive` if the server has not answered
+    /// within the unavailable timeout, and the acquire's timeout is over too.
     pub(super) fn advance(
         &mut self,
         config: &SemaphoreConfig,
@@ -115,8 +116,8 @@ impl Counting {
                     return Ok(Some(count));
                 }
             }
-            // A cluster refuses commands with several keys while it moves their hash slot. Count without the entries: acquiring a
-            // slot finds its entry anyway.
+            // A cluster refuses commands with several keys while it moves their hash slot. Count
+            // without the entries: acquiring a slot finds its entry anyway.
             Some(Response::Refused(_)) if self.scope.entries => {
                 self.mailbox = None;
                 self.partial = None;
@@ -194,7 +195,8 @@ impl Counting {
         Question::Count { channels, keys, is_of_crowd }
     }
 
-    /// Reads the answer to [`question`](Self::question). `None` if a second question has to find out which slots have entries.
+    /// Reads the answer to [`question`](Self::question). `None` if a second question has to find
+    /// out which slots have entries.
     fn read(
         &mut self,
         config: &SemaphoreConfig,

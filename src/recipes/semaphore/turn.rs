@@ -1,5 +1,6 @@
-//! An acquire that does not wait for a permit, but finds other clients at the gate. A permit may still be free, so the acquire
-//! queues for its turn at the gate, as long as enough slots look free and the queue moves.
+//! An acquire that does not wait for a permit, but finds other clients at the gate. A permit may
+//! still be free, so the acquire queues for its turn at the gate, as long as enough slots look free
+//! and the queue moves.
 
 use std::time::{Duration, Instant};
 
@@ -12,11 +13,12 @@ use crate::lock::driver::{Limit, Parts};
 
 /// The time between two counts of the slots.
 const COUNT_EVERY: Duration = Duration::from_millis(100);
-/// The acquire fails if the free slots stay the same for this many unavailable timeouts. Each waiter ahead adds one timeout: the
-/// queue may move unseen, because counts can miss a short hold, and a waiter in the line rarely learns that it has moved up.
+/// The acquire fails if the free slots stay the same for this many unavailable timeouts. Each
+/// waiter ahead adds one timeout: the queue may move unseen, because counts can miss a short hold,
+/// and a waiter in the line rarely learns that it has moved up.
 const STANDSTILL: usize = 3;
-/// The most unavailable timeouts that the acquire waits for the queue to move. It waits this long if a waiter at the gate does
-/// not answer, so that there is time to reap that waiter.
+/// The most unavailable timeouts that the acquire waits for the queue to move. It waits this long
+/// if a waiter at the gate does not answer, so that there is time to reap that waiter.
 const LONGEST: usize = 60;
 
 pub(super) struct TurnAtGate {
@@ -27,8 +29,8 @@ pub(super) struct TurnAtGate {
     seen: Option<Vec<usize>>,
     /// When the queue last seemed to move, or had a reason to stand still.
     moved: Instant,
-    /// The most waiters that were ahead of this one at the gate since the time `moved`. For each of them, the acquire waits
-    /// longer before it concludes that the queue stands still.
+    /// The most waiters that were ahead of this one at the gate since the time `moved`. For each of
+    /// them, the acquire waits longer before it concludes that the queue stands still.
     ahead: usize,
 }
 
@@ -38,8 +40,9 @@ impl TurnAtGate {
         Self { counting, counts_at, seen: None, moved: counts_at, ahead: 0 }
     }
 
-    /// Continues to queue at the gate, for an acquire that does not wait for a permit. Fails if no permit is left, or if the
-    /// queue stands still. Returns `true` once a count of the slots has shown that it is worth staying in the queue.
+    /// Continues to queue at the gate, for an acquire that does not wait for a permit. Fails if no
+    /// permit is left, or if the queue stands still. Returns `true` once a count of the slots has
+    /// shown that it is worth staying in the queue.
     pub(super) fn wait(
         &mut self,
         offers: &Offers,

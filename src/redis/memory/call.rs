@@ -1,4 +1,5 @@
-//! The scripts of the line (`src/redis/scripts/call.lua` and `src/redis/scripts/call_strays.lua`), for servers without Lua.
+//! The scripts of the line (`src/redis/scripts/call.lua` and `src/redis/scripts/call_strays.lua`),
+//! for servers without Lua.
 
 use crate::redis::resp::COUNT_LIMIT;
 
@@ -12,13 +13,14 @@ pub trait ScriptHost {
     fn draw(&mut self, key: &[u8]) -> u64;
 }
 
-/// Tickets are grouped in blocks of 16, those again in blocks of 16, and so on up to the level `TOP`. Each block has a channel,
-/// whose subscribers show that a ticket in the block is waiting. A call searches `REACH` blocks of the top level on each side of
-/// the caller's ticket.
+/// Tickets are grouped in blocks of 16, those again in blocks of 16, and so on up to the level
+/// `TOP`. Each block has a channel, whose subscribers show that a ticket in the block is waiting. A
+/// call searches `REACH` blocks of the top level on each side of the caller's ticket.
 const TOP: u64 = 4;
 const REACH: u64 = 4;
 
-/// Runs `call.lua` with the words that follow it in `EVAL`. Returns `None` if they are not those of a call.
+/// Runs `call.lua` with the words that follow it in `EVAL`. Returns `None` if they are not those of
+/// a call.
 pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>> {
     let (key, arguments) = match words {
         [b"1", key, arguments @ ..] => (Some(key), arguments),
@@ -80,9 +82,10 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
     Some(reply)
 }
 
-/// Runs `call_strays.lua` with the words that follow it in `EVAL`. The script looks for waiters whose tickets do not come from
-/// the present ticket counter, for example because the server has lost the earlier one. Returns whether it has found any, and so
-/// has published the counter's value to the line.
+/// Runs `call_strays.lua` with the words that follow it in `EVAL`. The script looks for waiters
+/// whose tickets do not come from the present ticket counter, for example because the server has
+/// lost the earlier one. Returns whether it has found any, and so has published the counter's value
+/// to the line.
 pub fn run_call_strays(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<bool> {
     let &[b"1", key, line, seats, drawn] = words else { return None };
     let (drawn, waiters, name) = (number(drawn)?, host.subscribers(line), block_names(seats)?);
@@ -107,15 +110,17 @@ fn number(word: &[u8]) -> Option<u64> {
     std::str::from_utf8(word).ok()?.parse().ok()
 }
 
-/// Returns a function that names the channel of a block: a range of 16^`level` consecutive tickets. The name is that of the
-/// channel `seats`, with the level and the block's number as its last 16 hex digits.
+/// Returns a function that names the channel of a block: a range of 16^`level` consecutive tickets.
+/// The name is that of the channel `seats`, with the level and the block's number as its last 16
+/// hex digits.
 fn block_names(seats: &[u8]) -> Option<impl Fn(u64, u64) -> Vec<u8>> {
     let stem = seats.get(..seats.len().checked_sub(16)?)?;
     Some(move |level, block| [stem, format!("{level:02x}{block:014x}").as_bytes()].concat())
 }
 
-/// Returns the lowest ticket that belongs to a waiter and is not below `from`, within one block of tickets. A block of level 0 is
-/// a single ticket, and each higher block consists of 16 blocks of the level below.
+/// Returns the lowest ticket that belongs to a waiter and is not below `from`, within one block of
+/// tickets. A block of level 0 is a single ticket, and each higher block consists of 16 blocks of
+/// the level below.
 fn lowest(has_waiter: &dyn Fn(u64, u64) -> bool, level: u64, block: u64, from: u64) -> Option<u64> {
     if block < from >> (4 * level) || !has_waiter(level, block) {
         return None;
@@ -130,7 +135,8 @@ fn lowest(has_waiter: &dyn Fn(u64, u64) -> bool, level: u64, block: u64, from: u
 mod tests {
     use super::*;
 
-    /// A fake server at which every ticket has a waiter in the line. It records the channels that get a message.
+    /// A fake server at which every ticket has a waiter in the line. It records the channels that
+    /// get a message.
     struct FullLine(Vec<Vec<u8>>);
 
     impl ScriptHost for FullLine {

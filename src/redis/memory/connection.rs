@@ -24,7 +24,8 @@ impl MemoryConnection {
         self.session.send(bytes).map(drop)
     }
 
-    /// Waits for replies and returns how many bytes it read. Zero means that the connection has ended.
+    /// Waits for replies and returns how many bytes it read. Zero means that the connection has
+    /// ended.
     pub fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut socket: &socket2::Socket = &self.socket;
         let count = socket.read(buffer)?;

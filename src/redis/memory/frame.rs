@@ -20,8 +20,8 @@ pub(super) enum Frame {
 
 type Words = Vec<Vec<u8>>;
 
-/// Feeds received bytes to the parser. At their end it reports `WouldBlock` and not the end of the stream, because the rest of a
-/// command may still come.
+/// Feeds received bytes to the parser. At their end it reports `WouldBlock` and not the end of the
+/// stream, because the rest of a command may still come.
 struct Received<'a> {
     bytes: &'a [u8],
     is_read: bool,
@@ -34,8 +34,8 @@ impl Read for Received<'_> {
     }
 }
 
-/// Reads the next command, and removes the bytes that the parser has taken. `None` if the command is not complete. Fails
-/// if the bytes are no command.
+/// Reads the next command, and removes the bytes that the parser has taken. `None` if the command
+/// is not complete. Fails if the bytes are no command.
 pub(super) fn read_command(parser: &mut Parser, bytes: &mut &[u8]) -> Result<Option<Words>, ()> {
     let mut received = Received { bytes, is_read: false };
     let parsed = parser.parse_value(&mut received);

@@ -1,5 +1,6 @@
-//! The names of the memory servers in this process and in the processes that it was forked from. The list only grows,
-//! and is read without a mutex: another thread of the parent may have held the mutex during the fork.
+//! The names of the memory servers in this process and in the processes that it was forked from.
+//! The list only grows, and is read without a mutex: another thread of the parent may have held the
+//! mutex during the fork.
 
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, Ordering};

@@ -1,10 +1,11 @@
 //! Servers within this process (`memory://name`), for tests that need no Redis.
 //!
-//! This folder may use `transport`, whose [`LocalServer`] it implements, and `resp`, whose scripts it knows by their
-//! text.
+//! This folder may use `transport`, whose [`LocalServer`] it implements, and `resp`, whose scripts
+//! it knows by their text.
 //!
-//! The thread that sends a command also executes it, under the mutex of the server. The replies go through a socket
-//! pair, so that a client waits for them as for those of any other server. Start with [`Memory`], then read `state`.
+//! The thread that sends a command also executes it, under the mutex of the server. The replies go
+//! through a socket pair, so that a client waits for them as for those of any other server. Start
+//! with [`Memory`], then read `state`.
 
 pub(crate) mod call;
 #[cfg(feature = "simulation")]
@@ -32,7 +33,8 @@ use crate::base::fork::{Generation, PerProcess};
 use crate::base::mutex::lock;
 use crate::redis::transport::{LocalServer, LocalSession, OwnSocket};
 
-/// The servers by name. They live as long as the process, because a fencing counter must never go back.
+/// The servers by name. They live as long as the process, because a fencing counter must never go
+/// back.
 static SERVERS: PerProcess<Mutex<HashMap<String, Arc<Memory>>>> = PerProcess::new();
 
 /// A server in this process.
@@ -50,8 +52,8 @@ struct MemorySession {
 }
 
 impl Memory {
-    /// Returns the server with this name, and creates it if there is none. Fails if a parent of this process has a
-    /// server with this name: the lock would not exclude the parent.
+    /// Returns the server with this name, and creates it if there is none. Fails if a parent of
+    /// this process has a server with this name: the lock would not exclude the parent.
     pub(crate) fn named(name: &str) -> Result<Arc<Self>> {
         if known::is_of_a_parent(name) {
             let text = format!(
@@ -85,7 +87,8 @@ impl LocalServer for Memory {
 }
 
 impl LocalSession for MemorySession {
-    /// Executes the complete commands among the bytes. An incomplete one is kept until its rest arrives.
+    /// Executes the complete commands among the bytes. An incomplete one is kept until its rest
+    /// arrives.
     fn send(&self, bytes: &[u8]) -> io::Result<usize> {
         if lock(&self.state).execute_received(self.id, bytes) {
             Ok(bytes.len())
@@ -103,7 +106,8 @@ impl LocalSession for MemorySession {
 
 impl Drop for MemorySession {
     fn drop(&mut self) {
-        // In a forked child, the mutex may be locked for ever: another thread of the parent may have held it.
+        // In a forked child, the mutex may be locked for ever: another thread of the parent may
+        // have held it.
         if self.generation.is_ours() {
             lock(&self.state).remove(self.id);
         }

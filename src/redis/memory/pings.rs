@@ -1,4 +1,5 @@
-//! The scripts that publish a ping (`src/redis/scripts/exact_ping.lua` and `writers_ping.lua`), for servers without Lua.
+//! The scripts that publish a ping (`src/redis/scripts/exact_ping.lua` and `writers_ping.lua`), for
+//! servers without Lua.
 
 use super::call::ScriptHost;
 use super::reservations::Reply;

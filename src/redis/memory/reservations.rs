@@ -1,21 +1,22 @@
-//! The Lua scripts for reservations (`src/redis/scripts`), written in Rust for servers without Lua. The simulator checks that
-//! both versions do the same.
+//! The Lua scripts for reservations (`src/redis/scripts`), written in Rust for servers without Lua.
+//! The simulator checks that both versions do the same.
 
 use std::collections::BTreeMap;
 
 use super::frame::{Frame, bulk};
 use crate::redis::reservations::{REMOVE_FIELD, RESERVE};
 
-/// The reply to `INFO replication`, and the key that says since when the server is the master. A memory server claims to have
-/// been the master since time 0, under the replication id `1`, so it never pauses.
+/// The reply to `INFO replication`, and the key that says since when the server is the master. A
+/// memory server claims to have been the master since time 0, under the replication id `1`, so it
+/// never pauses.
 const REPLICATION: &str = "master_replid:1\r\n";
 const MASTER_KEY: &[u8] = b"portalock-master";
 const MASTER_VALUE: &[u8] = b"1 0";
 
 const PERIOD: &[u8] = b"period";
 const PAUSE: &[u8] = b"pause";
-/// A reservation begins with its term: the id of the master's time in office. A period or a stored pause begins with this value
-/// instead, because it is valid at every master.
+/// A reservation begins with its term: the id of the master's time in office. A period or a stored
+/// pause begins with this value instead, because it is valid at every master.
 const NO_TERM: &str = "0";
 /// The suffix of the key in which claims record a lock's pause.
 const RECORD: &[u8] = b"lock-hold-pause";
@@ -28,8 +29,8 @@ pub struct Reservations {
     pub hashes: BTreeMap<Vec<u8>, Hash>,
     /// The keys that say since when the server is the master. Each value is `<term> <since>`.
     pub texts: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// For each lock that has met a pause at a new master, the key that says when the pause ends. Each value comes with the time
-    /// after which the key expires.
+    /// For each lock that has met a pause at a new master, the key that says when the pause ends.
+    /// Each value comes with the time after which the key expires.
     pub records: BTreeMap<Vec<u8>, (Vec<u8>, u64)>,
 }
 
@@ -43,8 +44,8 @@ pub struct Hash {
 }
 
 impl Hash {
-    /// Each holder's id has five hex digits that announce its session timeout and grace. Returns the highest of these numbers, or
-    /// 0 if there is no holder.
+    /// Each holder's id has five hex digits that announce its session timeout and grace. Returns
+    /// the highest of these numbers, or 0 if there is no holder.
     fn announcement(&self) -> u64 {
         let of = |id: &[u8]| u64::from_str_radix(str::from_utf8(id.get(16..21)?).ok()?, 16).ok();
         self.fields.keys().filter_map(|id| of(id)).max().unwrap_or(0)
@@ -73,16 +74,17 @@ struct Claim<'a> {
     is_size: bool,
     is_proven: bool,
     age: u64,
-    /// When the pause ends according to the reservation times of the members that have claimed the lock. `stored_end` is the end
-    /// of a longer pause that a member has stored for all. Both are read from the key `record`.
+    /// When the pause ends according to the reservation times of the members that have claimed the
+    /// lock. `stored_end` is the end of a longer pause that a member has stored for all. Both are
+    /// read from the key `record`.
     own_end: u64,
     stored_end: u64,
     life: u64,
     pause: u64,
     /// For how long the server has to have been the master before this lock's pause is over.
     needed: u64,
-    /// How long the server had already been the master when the client asked the sentinels for their latest votes. `votes_last`
-    /// is how long such votes stay valid.
+    /// How long the server had already been the master when the client asked the sentinels for
+    /// their latest votes. `votes_last` is how long such votes stay valid.
     vouched: u64,
     votes_last: u64,
     term: String,
@@ -98,8 +100,8 @@ impl<'a> Claim<'a> {
 }
 
 impl Reservations {
-    /// Executes a command for a `memory://` server, which has always been the master. Returns `None` if the command is not about
-    /// reservations.
+    /// Executes a command for a `memory://` server, which has always been the master. Returns
+    /// `None` if the command is not about reservations.
     pub(super) fn serve(
         &mut self,
         words: &[&[u8]],
@@ -118,7 +120,8 @@ impl Reservations {
         }
     }
 
-    /// Executes a command, if it is about reservations. `count` returns the number of subscribers of a channel.
+    /// Executes a command, if it is about reservations. `count` returns the number of subscribers
+    /// of a channel.
     pub fn execute(
         &mut self,
         words: &[&[u8]],
@@ -159,7 +162,8 @@ impl Reservations {
         })
     }
 
-    /// Returns the hash with this name. One that has expired or is empty is deleted instead, as in Redis.
+    /// Returns the hash with this name. One that has expired or is empty is deleted instead, as in
+    /// Redis.
     pub fn hash(&mut self, name: &[u8], now: u64) -> Option<&mut Hash> {
         if self.hashes.get(name).is_some_and(|hash| hash.expires < now || hash.fields.is_empty()) {
             self.hashes.remove(name);
@@ -173,7 +177,8 @@ impl Reservations {
         record.and_then(|(text, _)| str::from_utf8(text).ok()).unwrap_or_default()
     }
 
-    /// Returns the hash with this name, creating it if needed, and makes it live at least until `expires`.
+    /// Returns the hash with this name, creating it if needed, and makes it live at least until
+    /// `expires`.
     fn hash_until(&mut self, name: &[u8], now: u64, expires: u64) -> &mut Hash {
         self.hash(name, now);
         let hash = self.hashes.entry(name.to_vec()).or_default();
@@ -181,7 +186,8 @@ impl Reservations {
         hash
     }
 
-    /// Stores a period in the hash `key`, which keeps the lock taken until `expiry`. A period that ends later is left as it is.
+    /// Stores a period in the hash `key`, which keeps the lock taken until `expiry`. A period that
+    /// ends later is left as it is.
     pub(super) fn begin_period(&mut self, key: &[u8], now: u64, expiry: u64, pong: &[u8]) {
         let fields = &mut self.hash_until(key, now, expiry).fields;
         let entry = fields.entry(PERIOD.into()).or_default();
@@ -419,7 +425,8 @@ impl Reservations {
     }
 }
 
-/// Splits the value of an entry (`<term> <expiry> <pong>`) or of a master's key (`<term> <since>`) into term, time and rest.
+/// Splits the value of an entry (`<term> <expiry> <pong>`) or of a master's key (`<term> <since>`)
+/// into term, time and rest.
 fn parts(entry: &[u8]) -> Option<(&str, u64, &[u8])> {
     let mut words = entry.splitn(3, |byte| *byte == b' ');
     let (term, time) = (words.next()?, words.next()?);

@@ -1,4 +1,5 @@
-//! The connections and the data of a memory server, and the commands that this library sends. They work as in Redis.
+//! The connections and the data of a memory server, and the commands that this library sends. They
+//! work as in Redis.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -18,19 +19,22 @@ use crate::redis::reservations::PERIOD;
 use crate::redis::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK, DRAW_TICKET};
 use crate::redis::transport::OwnSocket;
 
-/// A connection with more unsent bytes than this is ended. Redis has the same limit for subscribers.
+/// A connection with more unsent bytes than this is ended. Redis has the same limit for
+/// subscribers.
 const MAX_BACKLOG: usize = 32 * 1024 * 1024;
 
 struct Session {
     end: OwnSocket,
     name: Vec<u8>,
     channels: BTreeSet<Vec<u8>>,
-    /// Keeps the beginning of an incomplete command. `None` while the connection's commands are being executed.
+    /// Keeps the beginning of an incomplete command. `None` while the connection's commands are
+    /// being executed.
     parser: Option<Parser>,
     /// Replies and messages that are not sent yet.
     out: Vec<u8>,
-    /// Whether `out` has bytes that the socket has not taken. The client then asks for them after each read. The flag is set
-    /// before the socket is written to. Otherwise a client could empty the socket, miss the flag, and never get the rest.
+    /// Whether `out` has bytes that the socket has not taken. The client then asks for them after
+    /// each read. The flag is set before the socket is written to. Otherwise a client could empty
+    /// the socket, miss the flag, and never get the rest.
     behind: Arc<AtomicBool>,
 }
 
@@ -225,8 +229,8 @@ impl State {
 
     fn unsubscribe(&mut self, id: u64, channels: &[&[u8]]) {
         if self.sessions.get(&id).is_some_and(|session| session.channels.is_empty()) {
-            // Valkey 8.0 refuses `UNSUBSCRIBE` on a connection without subscriptions. Refusing it here too makes tests fail if
-            // the library ever sends one.
+            // Valkey 8.0 refuses `UNSUBSCRIBE` on a connection without subscriptions. Refusing it
+            // here too makes tests fail if the library ever sends one.
             return self.write(id, &Frame::Error("NOSUB the connection has no subscriptions"));
         }
         for channel in channels {

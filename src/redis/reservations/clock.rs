@@ -2,11 +2,13 @@
 
 use crate::protocol::{Mutant, Mutation};
 
-/// Returns the name of the key that says since when the server is the master. `way` is how the client reaches the server: an
-/// address, or "sentinel". `common` is the name that earlier versions use for all clients.
+/// Returns the name of the key that says since when the server is the master. `way` is how the
+/// client reaches the server: an address, or "sentinel". `common` is the name that earlier versions
+/// use for all clients.
 ///
-/// Each way needs its own key, because after a failover one address can lead to the new master while another still leads to the
-/// old. With a common key, the pause would begin with the first address, and end too early for the clients of the second.
+/// Each way needs its own key, because after a failover one address can lead to the new master
+/// while another still leads to the old. With a common key, the pause would begin with the first
+/// address, and end too early for the clients of the second.
 pub fn clock_key(way: &str, common: &str, mutation: Mutation) -> String {
     if mutation.is(Mutant::OneClockForAll) { common.to_owned() } else { format!("{way}:{common}") }
 }

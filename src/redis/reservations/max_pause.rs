@@ -1,7 +1,9 @@
-//! The parameter `max_pause` of a Sentinel URL. It sets the reservation time, and so limits the session timeout and the grace.
+//! The parameter `max_pause` of a Sentinel URL. It sets the reservation time, and so limits the
+//! session timeout and the grace.
 //!
-//! After a failover, the sentinels' earlier answers let a holder renew at the old master for up to [`VOUCHES_FOR`]. The holder
-//! then needs its session timeout and its grace to stop. The new master's pause has to cover the sum of these three times.
+//! After a failover, the sentinels' earlier answers let a holder renew at the old master for up to
+//! [`VOUCHES_FOR`]. The holder then needs its session timeout and its grace to stop. The new
+//! master's pause has to cover the sum of these three times.
 
 use std::time::Duration;
 
@@ -9,12 +11,13 @@ use super::votes::VOUCHES_FOR;
 use crate::base::options::{GRACE, SESSION_TIMEOUT};
 use crate::protocol::{Mutant, Mutation, drift_in};
 
-/// The lower limit for a session timeout that is derived from `max_pause`. With less, every short stall would end holds, although
-/// the program has not asked for so short a timeout.
+/// The lower limit for a session timeout that is derived from `max_pause`. With less, every short
+/// stall would end holds, although the program has not asked for so short a timeout.
 const LEAST_DEFAULT_SESSION: Duration = Duration::from_secs(1);
 
-/// The parameter `max_pause` of a Sentinel URL. It sets the reservation time of all locks with `reconnect` at that URL, and so
-/// how long a new master pauses. Their session timeout and grace have to fit into it.
+/// The parameter `max_pause` of a Sentinel URL. It sets the reservation time of all locks with
+/// `reconnect` at that URL, and so how long a new master pauses. Their session timeout and grace
+/// have to fit into it.
 #[derive(Clone, Copy, Debug)]
 pub struct MaxPause {
     pub(crate) span: Duration,
@@ -27,8 +30,9 @@ impl MaxPause {
         Self { span, mutation }
     }
 
-    /// The largest sum of session timeout and grace that fits into the pause. The rest of the pause covers clock drift, and the
-    /// time for which old votes still let a holder renew at the old master.
+    /// The largest sum of session timeout and grace that fits into the pause. The rest of the pause
+    /// covers clock drift, and the time for which old votes still let a holder renew at the old
+    /// master.
     fn room(self) -> Duration {
         let votes = if self.mutation.is(Mutant::MaxPauseWithoutVotes) {
             Duration::ZERO
@@ -37,21 +41,23 @@ impl MaxPause {
         };
         let with_drift = Duration::from_secs(1) + drift_in(Duration::from_secs(1));
         let millis = self.span.div_f64(with_drift.as_secs_f64()).saturating_sub(votes).as_millis();
-        // Round down to three significant digits, which always fit into the id in which a member announces this time. The id
-        // could round a finer time up, and other members would then pause for longer than `max_pause`.
+        // Round down to three significant digits, which always fit into the id in which a member
+        // announces this time. The id could round a finer time up, and other members would then
+        // pause for longer than `max_pause`.
         let step = 10_u128.pow(millis.max(1).ilog10().saturating_sub(2));
         Duration::from_millis((millis / step * step) as u64)
     }
 
-    /// The longest session timeout that fits into the pause together with this grace. If none fits, the result fails
-    /// [`fits`](Self::fits).
+    /// The longest session timeout that fits into the pause together with this grace. If none fits,
+    /// the result fails [`fits`](Self::fits).
     pub fn default_session(self, grace: Duration) -> Duration {
         self.room().saturating_sub(grace).max(LEAST_DEFAULT_SESSION)
     }
 
-    /// Returns the grace for a lock that sets none. The session timeout and the grace together have to fit into `max_pause`, so
-    /// `usual` is shortened to what the session timeout leaves, but not below `GRACE`. If `session` is `None`, the session
-    /// timeout is taken to be half of the available time, or `SESSION_TIMEOUT` if that is more.
+    /// Returns the grace for a lock that sets none. The session timeout and the grace together have
+    /// to fit into `max_pause`, so `usual` is shortened to what the session timeout leaves, but not
+    /// below `GRACE`. If `session` is `None`, the session timeout is taken to be half of the
+    /// available time, or `SESSION_TIMEOUT` if that is more.
     pub(crate) fn default_grace(self, usual: Duration, session: Option<Duration>) -> Duration {
         let session = session.unwrap_or(SESSION_TIMEOUT.max(self.room() / 2));
         self.room().saturating_sub(session).max(GRACE).min(usual)

@@ -1,8 +1,9 @@
-//! What a server has to keep for holds, and when its answers count: reservations, periods, and the terms of masters.
-//! `docs/internals/safety.md`, section 6, has the rules.
+//! What a server has to keep for holds, and when its answers count: reservations, periods, and the
+//! terms of masters. `docs/internals/safety.md`, section 6, has the rules.
 //!
-//! The [`scripts`] are the server's part. [`MasterTerm`] judges their results, and [`SentinelVotes`] counts the sentinels. `resp`
-//! encodes and decodes for them. This folder may use `protocol`. It does no I/O, and is told the time.
+//! The [`scripts`] are the server's part. [`MasterTerm`] judges their results, and
+//! [`SentinelVotes`] counts the sentinels. `resp` encodes and decodes for them. This folder may use
+//! `protocol`. It does no I/O, and is told the time.
 
 mod clock;
 mod max_pause;

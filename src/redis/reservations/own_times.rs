@@ -1,5 +1,6 @@
-//! The reservation times of a client's own lock objects. A pause has to cover the longest time among the objects with one name.
-//! Members learn each other's times on the lock channel, but these objects may never have been there together.
+//! The reservation times of a client's own lock objects. A pause has to cover the longest time
+//! among the objects with one name. Members learn each other's times on the lock channel, but these
+//! objects may never have been there together.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -7,7 +8,8 @@ use std::time::Duration;
 
 use crate::base::pruning::prune_if_full;
 
-/// The reservation time of one or more lock objects. `OwnTimes` forgets it when the last of them drops this value.
+/// The reservation time of one or more lock objects. `OwnTimes` forgets it when the last of them
+/// drops this value.
 pub type OwnTime = Arc<Duration>;
 
 /// The reservation times of the lock objects that exist, by lock name.

@@ -1,9 +1,11 @@
-//! What one connection knows of its master's *term*, one unbroken time as the master, and of how long that term has lasted.
+//! What one connection knows of its master's *term*, one unbroken time as the master, and of how
+//! long that term has lasted.
 //!
-//! A term is named by the replication id, or else the run id, and with sentinels also by their epoch. A script may not call
-//! `INFO` to learn the name. So a claim passes the last known name to the script, and counts only if the `INFO` after the script
-//! shows that name. The term's age is counted from its first claim, unless an [`AgeSource`] proves that it began earlier. The
-//! server keeps the term's name and beginning in the *master's key*.
+//! A term is named by the replication id, or else the run id, and with sentinels also by their
+//! epoch. A script may not call `INFO` to learn the name. So a claim passes the last known name to
+//! the script, and counts only if the `INFO` after the script shows that name. The term's age is
+//! counted from its first claim, unless an [`AgeSource`] proves that it began earlier. The server
+//! keeps the term's name and beginning in the *master's key*.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
@@ -11,46 +13,52 @@ use std::time::{Duration, Instant};
 use super::votes::{Quorum, VOTE_EVERY, VOUCHES_FOR};
 use crate::protocol::{Mutant, Mutation, Verdict};
 
-/// For how long after `INFO` has shown the master's term a claim may store that term on the server. An idle connection may know
-/// only a term that is long over. Storing it in place of the present one would start the pause again.
+/// For how long after `INFO` has shown the master's term a claim may store that term on the server.
+/// An idle connection may know only a term that is long over. Storing it in place of the present
+/// one would start the pause again.
 const SURE_FOR: Duration = Duration::from_secs(1);
 
 const MOST_CHANGES: u8 = 4;
 
-/// The least time between two claims while the sentinels' votes are too old for a grant. If no new votes come, the old ones
-/// expire, and the attempt fails.
+/// The least time between two claims while the sentinels' votes are too old for a grant. If no new
+/// votes come, the old ones expire, and the attempt fails.
 const AWAIT_VOTES: Duration = Duration::from_millis(100);
 
-/// How a client can learn that a server was already the master before the first claim reached it. That time counts towards the
-/// server's pause.
+/// How a client can learn that a server was already the master before the first claim reached it.
+/// That time counts towards the server's pause.
 #[derive(Debug)]
 pub(crate) enum AgeSource {
-    /// Nothing proves for how long the server has been the master, because the URL is a plain address. Not even the uptime does:
-    /// the server may have run for a long time before the address began to lead to it.
+    /// Nothing proves for how long the server has been the master, because the URL is a plain
+    /// address. Not even the uptime does: the server may have run for a long time before the
+    /// address began to lead to it.
     Nothing,
-    /// The server has been the master for its whole uptime. The URL's `fixed_server=yes` promises that: only one process answers
-    /// at the address, and it is never a replica.
+    /// The server has been the master for its whole uptime. The URL's `fixed_server=yes` promises
+    /// that: only one process answers at the address, and it is never a replica.
     Uptime,
-    /// The time for which a majority of the sentinels has named the master, or its uptime if that is shorter. `None` while there
-    /// is no majority.
+    /// The time for which a majority of the sentinels has named the master, or its uptime if that
+    /// is shorter. `None` while there is no majority.
     Sentinels(Option<Quorum>),
-    /// The server is a cluster node. If it was never promoted from a replica, it has been the master for its whole uptime.
-    /// Otherwise the beginning of its term is read from keys on the server, one for each hash slot. A slot that has just moved
-    /// here has no such key for this term. So the keys of the listed slots, which the node is likely to keep, are read too.
+    /// The server is a cluster node. If it was never promoted from a replica, it has been the
+    /// master for its whole uptime. Otherwise the beginning of its term is read from keys on the
+    /// server, one for each hash slot. A slot that has just moved here has no such key for this
+    /// term. So the keys of the listed slots, which the node is likely to keep, are read too.
     Node(Vec<u16>),
 }
 
 /// What a claim tells `reserve.lua` about the master's term.
 pub(crate) struct AssumedTerm {
-    /// Empty if the client does not know the term. The script then uses the one that the server has stored.
+    /// Empty if the client does not know the term. The script then uses the one that the server has
+    /// stored.
     pub(crate) term: String,
     pub(crate) is_sure: bool,
     /// The least age that the term is known to have. `None` if the server has not been asked yet.
     pub(crate) proven_age: Option<Duration>,
-    /// Whether the claim also has to ask the server for how long it has been the master. The replies go into [`AgeReplies`].
+    /// Whether the claim also has to ask the server for how long it has been the master. The
+    /// replies go into [`AgeReplies`].
     pub(crate) asks_age: bool,
-    /// The age of the term when the sentinels last named this server as the master. The script makes a new entry only if that was
-    /// after the pause: otherwise a holder could have returned at a still newer master.
+    /// The age of the term when the sentinels last named this server as the master. The script
+    /// makes a new entry only if that was after the pause: otherwise a holder could have returned
+    /// at a still newer master.
     pub(crate) vouched_age: Duration,
     /// For how long the sentinels' votes count. Zero if the claim does not depend on recent votes.
     pub(crate) votes_last: Duration,
@@ -63,9 +71,10 @@ pub(crate) struct ClaimOutcome {
     pub(crate) term: String,
     pub(crate) age: Duration,
     pub(crate) is_in_pause: bool,
-    /// Whether the script has made no entry although the pause is over, because the sentinels' votes for this master may date
-    /// from within the pause. Since those votes there may have been another failover, and an earlier holder may have returned at
-    /// that newer master. `verdict` then has the time until all such votes have expired.
+    /// Whether the script has made no entry although the pause is over, because the sentinels'
+    /// votes for this master may date from within the pause. Since those votes there may have been
+    /// another failover, and an earlier holder may have returned at that newer master. `verdict`
+    /// then has the time until all such votes have expired.
     pub(crate) is_unvouched: bool,
 }
 
@@ -91,14 +100,16 @@ pub(crate) struct AgeReplies {
     pub(crate) uptime: Duration,
     /// Whether the cluster node is known never to have asked for votes to replace its master.
     pub(crate) never_asked_for_votes: bool,
-    /// Whether the server's statistics show that it has been neither a replica nor told to take over.
+    /// Whether the server's statistics show that it has been neither a replica nor told to take
+    /// over.
     pub(crate) never_followed: bool,
-    /// What a cluster node's keys say about its time as the master: a term, and the age of that term. There is one such key for
-    /// each hash slot in [`AgeSource::Node`].
+    /// What a cluster node's keys say about its time as the master: a term, and the age of that
+    /// term. There is one such key for each hash slot in [`AgeSource::Node`].
     pub(crate) anchors: Vec<(String, Duration)>,
 }
 
-/// Whether the server has to be asked for the age of its term. Only one claim asks, however many locks share the connection.
+/// Whether the server has to be asked for the age of its term. Only one claim asks, however many
+/// locks share the connection.
 #[derive(Debug, PartialEq, Eq)]
 enum AgeQuestions {
     None,
@@ -122,10 +133,11 @@ pub(crate) struct MasterTerm {
     source: AgeSource,
     known: Option<KnownTerm>,
     questions: AgeQuestions,
-    /// How many replies in a row have shown another replication id than the one before. That id identifies the term, so above
-    /// `MOST_CHANGES` the server cannot be used for reservations.
+    /// How many replies in a row have shown another replication id than the one before. That id
+    /// identifies the term, so above `MOST_CHANGES` the server cannot be used for reservations.
     changes: u8,
-    /// The script's result for the latest claim. It is kept until the claim's last reply shows whether its term was right.
+    /// The script's result for the latest claim. It is kept until the claim's last reply shows
+    /// whether its term was right.
     outcome: Option<ClaimOutcome>,
     replies: Option<AgeReplies>,
     confirmed: String,
@@ -153,7 +165,8 @@ impl MasterTerm {
         &self.source
     }
 
-    /// Stores what a majority of the sentinels says of this master now. `None` if no majority names it.
+    /// Stores what a majority of the sentinels says of this master now. `None` if no majority names
+    /// it.
     pub(crate) fn set_quorum(&mut self, quorum: Option<Quorum>) {
         if let AgeSource::Sentinels(known) = &mut self.source {
             *known = quorum;
@@ -169,12 +182,14 @@ impl MasterTerm {
         matches!(self.source, AgeSource::Sentinels(_)) && self.quorum(now).is_none()
     }
 
-    /// Returns what this connection believes about the master's term, as arguments for the next claim. The script that makes the
-    /// claim cannot find out the term itself, because it may not call `INFO`.
+    /// Returns what this connection believes about the master's term, as arguments for the next
+    /// claim. The script that makes the claim cannot find out the term itself, because it may not
+    /// call `INFO`.
     pub(crate) fn assume(&mut self, now: Instant) -> AssumedTerm {
         let epoch = self.epoch(now);
-        // With sentinels, a term is identified by the replication id and their epoch, a number that rises with each failover.
-        // Unless a majority of them names this master, the epoch is unknown, and so is the term.
+        // With sentinels, a term is identified by the replication id and their epoch, a number that
+        // rises with each failover. Unless a majority of them names this master, the epoch is
+        // unknown, and so is the term.
         let known = if self.lacks_quorum(now) { None } else { self.known.as_ref() };
         let is_sure = known.is_some_and(|known| now < known.at + SURE_FOR);
         let term = known.map(|known| term(&known.replication_id, epoch)).unwrap_or_default();
@@ -183,9 +198,10 @@ impl MasterTerm {
             self.questions = AgeQuestions::Sent;
         }
         let vouched_age = self.vouched_age(&term);
-        // With sentinels, the claim script also checks that the votes for this master are not from before the end of its pause.
-        // Ask for that check even while the votes form no majority. One may form before the reply arrives, and the claim would
-        // then be accepted without the check.
+        // With sentinels, the claim script also checks that the votes for this master are not from
+        // before the end of its pause. Ask for that check even while the votes form no majority.
+        // One may form before the reply arrives, and the claim would then be accepted without the
+        // check.
         let needs_votes = self.lacks_quorum(now) || self.age_of_votes(now).is_some();
         let votes_last = if needs_votes { VOUCHES_FOR } else { Duration::ZERO };
         AssumedTerm {
@@ -236,9 +252,10 @@ impl MasterTerm {
         &self.confirmed
     }
 
-    /// Returns the master's replication id, and the span of time, from `since` at the earliest, in which the master is known to
-    /// have had it. If a new connection to the same address sees another id within that span, the address leads to another
-    /// master. `None` if that check is not needed: with `fixed_server=yes`, with sentinels, and in a cluster.
+    /// Returns the master's replication id, and the span of time, from `since` at the earliest, in
+    /// which the master is known to have had it. If a new connection to the same address sees
+    /// another id within that span, the address leads to another master. `None` if that check is
+    /// not needed: with `fixed_server=yes`, with sentinels, and in a cluster.
     pub(crate) fn id_at_plain_url(
         &self,
         since: Instant,
@@ -252,13 +269,15 @@ impl MasterTerm {
         self.outcome = Some(outcome);
     }
 
-    /// Where to collect the replies about the term's age, until [`conclude`](Self::conclude) uses them.
+    /// Where to collect the replies about the term's age, until [`conclude`](Self::conclude) uses
+    /// them.
     pub(crate) fn age_replies(&mut self) -> &mut AgeReplies {
         self.replies.get_or_insert_default()
     }
 
-    /// Drops the result of a claim, because the replies do not show in which term it ran. Returns `Verdict::Void`, which makes
-    /// the hold repeat the claim. `None` if the server has refused the script, so that there is no result.
+    /// Drops the result of a claim, because the replies do not show in which term it ran. Returns
+    /// `Verdict::Void`, which makes the hold repeat the claim. `None` if the server has refused the
+    /// script, so that there is no result.
     pub(crate) fn discard(&mut self) -> Option<Verdict> {
         if self.replies.take().is_some() {
             self.questions = AgeQuestions::Due;
@@ -266,8 +285,8 @@ impl MasterTerm {
         self.outcome.take().map(|_| Verdict::Void)
     }
 
-    /// Ends a claim with its last reply, that to `INFO replication`, and returns the verdict. `None` if the server has refused
-    /// the script.
+    /// Ends a claim with its last reply, that to `INFO replication`, and returns the verdict.
+    /// `None` if the server has refused the script.
     pub(crate) fn conclude(
         &mut self,
         replication: Option<Replication<'_>>,
@@ -306,13 +325,14 @@ impl MasterTerm {
         self.changes = if earlier.is_some() { 0 } else { self.changes.saturating_add(1) };
         let shown = replies.map(|replies| match self.source {
             AgeSource::Node(_) => {
-                // The node's uptime is the age of its term only if it was never promoted from a replica. `INFO` hides a promotion
-                // if the replica had never synchronised, so also check in `CLUSTER INFO` that the node has never stood for
-                // election.
+                // The node's uptime is the age of its term only if it was never promoted from a
+                // replica. `INFO` hides a promotion if the replica had never synchronised, so also
+                // check in `CLUSTER INFO` that the node has never stood for election.
                 let never_asked_for_votes =
                     replies.never_asked_for_votes || self.mutation.is(Mutant::ElectionForgotten);
-                // After a master has loaded a data file, `INFO replication` makes it look like a promoted replica. So also use
-                // its statistics, which show whether it has ever been a replica.
+                // After a master has loaded a data file, `INFO replication` makes it look like a
+                // promoted replica. So also use its statistics, which show whether it has ever been
+                // a replica.
                 let has_loaded =
                     replies.never_followed || self.mutation.is(Mutant::TakeoverForgotten);
                 let is_first = never_asked_for_votes && (has_loaded || !replication.was_promoted);
@@ -338,8 +358,9 @@ impl MasterTerm {
             }
             (Verdict::TooNew(wait), Some(proven)) => {
                 match wait.checked_sub(proven.saturating_sub(outcome.age)) {
-                    // After the pause, a grant also needs new votes of the sentinels, so add the time until they come. An acquire
-                    // that makes only one attempt sets its time limit by this verdict, and would otherwise give up too early.
+                    // After the pause, a grant also needs new votes of the sentinels, so add the
+                    // time until they come. An acquire that makes only one attempt sets its time
+                    // limit by this verdict, and would otherwise give up too early.
                     Some(wait) if self.age_of_votes(now).is_some() => {
                         Verdict::TooNew(wait + VOTE_EVERY)
                     }
@@ -356,9 +377,9 @@ impl MasterTerm {
         verdict
     }
 
-    /// Decides when to repeat a claim that the script has refused because the sentinels' votes may be too old: a grant needs
-    /// votes from after the end of the pause. The claim is repeated at once if the client has such votes by now, and otherwise
-    /// when the next votes are due.
+    /// Decides when to repeat a claim that the script has refused because the sentinels' votes may
+    /// be too old: a grant needs votes from after the end of the pause. The claim is repeated at
+    /// once if the client has such votes by now, and otherwise when the next votes are due.
     fn judge_votes(
         &mut self,
         outcome: &ClaimOutcome,
@@ -378,7 +399,8 @@ impl MasterTerm {
     }
 }
 
-/// Names a term. Before the first failover the name is the replication id alone, as for a client without sentinels.
+/// Names a term. Before the first failover the name is the replication id alone, as for a client
+/// without sentinels.
 fn term(replication_id: &str, epoch: u64) -> String {
     if epoch == 0 { replication_id.to_owned() } else { format!("{replication_id}{epoch:016x}") }
 }

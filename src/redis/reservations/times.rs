@@ -11,17 +11,18 @@ use crate::base::first_time::FirstTime;
 use crate::base::mutex::lock;
 use crate::protocol::{Entry, HolderId, Names, announced_in, drift_in};
 
-/// For at most this many locks, a client remembers that another member has a longer reservation time. The lock with the shortest
-/// such time is forgotten first.
+/// For at most this many locks, a client remembers that another member has a longer reservation
+/// time. The lock with the shortest such time is forgotten first.
 const MOST_REMEMBERED: usize = 4_096;
 
-/// The reservation times from three sources: the client's URL, its own lock objects, and the other members that it has met.
+/// The reservation times from three sources: the client's URL, its own lock objects, and the other
+/// members that it has met.
 #[derive(Debug, Default)]
 pub struct ReservationTimes {
     /// The longer one of the parameters `reservation_time` and `max_pause` of the URL.
     least: OnceBox<Duration>,
-    /// By lock name, the longest time that another member has announced in its id. It is stored only if it exceeds the time of
-    /// this client's member.
+    /// By lock name, the longest time that another member has announced in its id. It is stored
+    /// only if it exceeds the time of this client's member.
     longest: Mutex<BTreeMap<String, Duration>>,
     warning: FirstTime,
     own: Mutex<OwnTimes>,
@@ -36,12 +37,14 @@ impl ReservationTimes {
         self.least.get_or_init(|| Box::new(span));
     }
 
-    /// Records the reservation time of a lock object, before its first claim. The time is forgotten when the result is dropped.
+    /// Records the reservation time of a lock object, before its first claim. The time is forgotten
+    /// when the result is dropped.
     pub fn add_own(&self, names: &Names, life: Duration) -> OwnTime {
         lock(&self.own).add(name_of(names), life)
     }
 
-    /// Notes the time that another member of a lock announces in its id. `own` is the id of the member that has met it.
+    /// Notes the time that another member of a lock announces in its id. `own` is the id of the
+    /// member that has met it.
     pub fn meet(&self, names: &Names, own: HolderId, announced: Duration) {
         if announced_in(own.0).is_some_and(|mine| announced <= mine) {
             return;
@@ -59,7 +62,8 @@ impl ReservationTimes {
         longest.insert(name_of(names).to_owned(), announced);
     }
 
-    /// For how long a new master must refuse this entry: the longest reservation time that a holder of the lock is known to have.
+    /// For how long a new master must refuse this entry: the longest reservation time that a holder
+    /// of the lock is known to have.
     pub(crate) fn pause(&self, names: &Names, own: &Entry) -> Duration {
         let of_objects = lock(&self.own).longest(name_of(names)).unwrap_or_default();
         let longest_met = self.longest_met(names, own);
@@ -69,14 +73,16 @@ impl ReservationTimes {
         longest_met.unwrap_or(own.life).max(of_objects + self.extension(own))
     }
 
-    /// By how much this entry lasts longer because the server is watched by sentinels that the URL does not name. Other members
-    /// prolong their entries by as much, so a new master's pause has to include this time. Zero if the URL sets
-    /// `reservation_time` or `max_pause`, which is meant to cover all members.
+    /// By how much this entry lasts longer because the server is watched by sentinels that the URL
+    /// does not name. Other members prolong their entries by as much, so a new master's pause has
+    /// to include this time. Zero if the URL sets `reservation_time` or `max_pause`, which is meant
+    /// to cover all members.
     fn extension(&self, own: &Entry) -> Duration {
         if self.least().is_zero() { own.life.saturating_sub(own.needed) } else { Duration::ZERO }
     }
 
-    /// The longest reservation time among the members that the client has met, if that is longer than the life of this entry.
+    /// The longest reservation time among the members that the client has met, if that is longer
+    /// than the life of this entry.
     fn longest_met(&self, names: &Names, own: &Entry) -> Option<Duration> {
         let announced = *lock(&self.longest).get(name_of(names))?;
         let more = announced.checked_sub(announced_in(own.id.0)?)?;
@@ -103,7 +109,8 @@ impl ReservationTimes {
     }
 }
 
-/// The name under which a lock's times are kept. All locks that make up one semaphore share a name, and so their times.
+/// The name under which a lock's times are kept. All locks that make up one semaphore share a name,
+/// and so their times.
 fn name_of(names: &Names) -> &str {
     names.size().unwrap_or(names).channel()
 }

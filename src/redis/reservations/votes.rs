@@ -1,7 +1,8 @@
-//! Decides which master the sentinels confirm. A reservation counts only while a majority of them has recently named its master,
-//! all with the same epoch (their count of failovers). Any two majorities have a sentinel in common, and its epoch never goes
-//! back. So once a majority names a new master, no majority names the old one again, and the earlier answers for the old one
-//! expire within [`VOUCHES_FOR`].
+//! Decides which master the sentinels confirm. A reservation counts only while a majority of them
+//! has recently named its master, all with the same epoch (their count of failovers). Any two
+//! majorities have a sentinel in common, and its epoch never goes back. So once a majority names a
+//! new master, no majority names the old one again, and the earlier answers for the old one expire
+//! within [`VOUCHES_FOR`].
 
 use std::time::{Duration, Instant};
 
@@ -16,12 +17,14 @@ pub(crate) const VOTE_EVERY: Duration = Duration::from_secs(1);
 /// The latest answer of one sentinel.
 #[derive(Clone, Debug)]
 pub struct Vote {
-    /// Identifies the sentinel, so that it counts once even if the URL has several of its addresses.
+    /// Identifies the sentinel, so that it counts once even if the URL has several of its
+    /// addresses.
     pub sentinel: String,
-    /// How many sentinels there are according to this one, including itself. `None` if it does not tell.
+    /// How many sentinels there are according to this one, including itself. `None` if it does not
+    /// tell.
     pub sentinels: Option<usize>,
-    /// The master that the sentinel names, in every form in which it is known: by its name, and by each of its addresses. The
-    /// vote counts for a server that matches any of them.
+    /// The master that the sentinel names, in every form in which it is known: by its name, and by
+    /// each of its addresses. The vote counts for a server that matches any of them.
     pub master: Vec<String>,
     /// The sentinel's epoch for the master, which rises with each failover.
     pub epoch: u64,
@@ -29,8 +32,8 @@ pub struct Vote {
     pub asked: Instant,
     /// When the sentinel answered, and for how long it had named this master by then.
     pub named_for: (Instant, Duration),
-    /// The sentinel's `down-after-milliseconds`: for how long a master may be silent before it is replaced. `None` if it does not
-    /// tell.
+    /// The sentinel's `down-after-milliseconds`: for how long a master may be silent before it is
+    /// replaced. `None` if it does not tell.
     pub down_after: Option<Duration>,
 }
 
@@ -40,7 +43,8 @@ pub(crate) struct Quorum {
     pub(crate) epoch: u64,
     /// When the votes become too old to count. `None` if they count for ever.
     pub(crate) until: Option<Instant>,
-    /// When the votes were `counted`, the majority had been naming this master for at least this long.
+    /// When the votes were `counted`, the majority had been naming this master for at least this
+    /// long.
     age: Duration,
     counted: Instant,
 }
@@ -65,31 +69,32 @@ impl Quorum {
 pub struct SentinelVotes {
     /// The latest answer from each address in the URL.
     votes: Vec<Option<Vote>>,
-    /// The answer by which the client has found the master. This answer alone decides if the URL lists too few sentinels for a
-    /// majority.
+    /// The answer by which the client has found the master. This answer alone decides if the URL
+    /// lists too few sentinels for a majority.
     believed: Option<Vote>,
     accepts_minority: bool,
-    /// Whether a majority of the sentinels has to name the master even if the URL lists too few of them for that. Without this
-    /// flag, one sentinel's answer is then enough.
+    /// Whether a majority of the sentinels has to name the master even if the URL lists too few of
+    /// them for that. Without this flag, one sentinel's answer is then enough.
     insists_on_majority: bool,
     mutation: Mutation,
 }
 
 impl SentinelVotes {
-    /// Begins with no answers, for a URL with `named` addresses of sentinels. With `accepts_minority`, the answer of one sentinel
-    /// is enough, and never expires.
+    /// Begins with no answers, for a URL with `named` addresses of sentinels. With
+    /// `accepts_minority`, the answer of one sentinel is enough, and never expires.
     pub fn new(named: usize, accepts_minority: bool, mutation: Mutation) -> Self {
         Self { votes: vec![None; named], accepts_minority, mutation, ..Self::default() }
     }
 
-    /// Requires a majority of the sentinels even if the URL lists too few to form one. This is for URLs with `max_pause`. A
-    /// single sentinel that is cut off goes on naming the old master for a while, and the shortened pause of the new master would
-    /// not outlast that.
+    /// Requires a majority of the sentinels even if the URL lists too few to form one. This is for
+    /// URLs with `max_pause`. A single sentinel that is cut off goes on naming the old master for a
+    /// while, and the shortened pause of the new master would not outlast that.
     pub fn insist_on_majority(&mut self) {
         self.insists_on_majority = !self.mutation.is(Mutant::MaxPauseByOneSentinel);
     }
 
-    /// Records the answer from the URL's address with the index `at`, unless the answer to a later question is already there.
+    /// Records the answer from the URL's address with the index `at`, unless the answer to a later
+    /// question is already there.
     pub fn record(&mut self, at: usize, vote: Vote) {
         if self.votes[at].as_ref().is_none_or(|known| known.asked <= vote.asked) {
             self.votes[at] = Some(vote);
@@ -101,8 +106,8 @@ impl SentinelVotes {
         self.believed = Some(vote);
     }
 
-    /// Makes all answers too old to count. After the machine was suspended they would seem recent, because an `Instant` stands
-    /// still meanwhile.
+    /// Makes all answers too old to count. After the machine was suspended they would seem recent,
+    /// because an `Instant` stands still meanwhile.
     pub(crate) fn outdate(&mut self) {
         for vote in self.votes.iter_mut().chain([&mut self.believed]).flatten() {
             vote.asked = vote.asked.checked_sub(VOUCHES_FOR).unwrap_or(vote.asked);
@@ -117,28 +122,30 @@ impl SentinelVotes {
         votes
     }
 
-    /// How many sentinels have to name the same master. `None` if one sentinel's answer is enough. That is so if the URL allows
-    /// it, or if the URL omits some sentinels and lists so few that one failure would leave no majority. After
-    /// `insist_on_majority` the result is never `None`.
+    /// How many sentinels have to name the same master. `None` if one sentinel's answer is enough.
+    /// That is so if the URL allows it, or if the URL omits some sentinels and lists so few that
+    /// one failure would leave no majority. After `insist_on_majority` the result is never `None`.
     pub(crate) fn majority(&self) -> Option<usize> {
         let (needed, has_enough) = self.needed();
         (self.insists_on_majority || has_enough && !self.accepts_minority).then_some(needed)
     }
 
-    /// Whether the URL omits some sentinels, and lists so few that one failure would leave no majority.
+    /// Whether the URL omits some sentinels, and lists so few that one failure would leave no
+    /// majority.
     pub(crate) fn lists_too_few(&self) -> bool {
         let (_, has_enough) = self.needed();
         !has_enough
     }
 
-    /// How many sentinels are a majority, and whether the URL lists all of them or at least one more than that.
+    /// How many sentinels are a majority, and whether the URL lists all of them or at least one
+    /// more than that.
     fn needed(&self) -> (usize, bool) {
         let named = self.distinct().len() + self.unheard();
         let told = self.votes.iter().chain([&self.believed]).flatten();
         let told = told.filter_map(|vote| vote.sentinels).max().unwrap_or(named);
-        // Take the number of sentinels from their own reports (`told`) or from the URL (`named`), whichever is higher. A sentinel
-        // that was reset or set up anew knows only those that it can reach, and too low a number would let a minority pass for a
-        // majority.
+        // Take the number of sentinels from their own reports (`told`) or from the URL (`named`),
+        // whichever is higher. A sentinel that was reset or set up anew knows only those that it
+        // can reach, and too low a number would let a minority pass for a majority.
         let mut all = told.max(named);
         if self.mutation.is(Mutant::SentinelMayBeAlone) {
             all = told;
@@ -149,8 +156,9 @@ impl SentinelVotes {
         (needed, named >= all || named > needed)
     }
 
-    /// The lowest `down-after-milliseconds` in a recent answer. A holder has to go by the lowest: a new client may ask only that
-    /// sentinel, derive a short pause from its value, and take the lock after a failover.
+    /// The lowest `down-after-milliseconds` in a recent answer. A holder has to go by the lowest: a
+    /// new client may ask only that sentinel, derive a short pause from its value, and take the
+    /// lock after a failover.
     pub(crate) fn lowest_down_after(&self, now: Instant) -> Option<Duration> {
         let votes = self.votes.iter().chain([&self.believed]).flatten();
         votes.filter(|vote| now < vote.asked + VOUCHES_FOR).filter_map(|vote| vote.down_after).min()
@@ -161,8 +169,8 @@ impl SentinelVotes {
         self.votes.iter().filter(|vote| vote.is_none()).count()
     }
 
-    /// What the sentinels say of the master that has these locations. `None` unless enough of them have recently named it, by any
-    /// of the locations, with the same epoch.
+    /// What the sentinels say of the master that has these locations. `None` unless enough of them
+    /// have recently named it, by any of the locations, with the same epoch.
     pub(crate) fn quorum(&self, master: &[String], now: Instant) -> Option<Quorum> {
         let (mut votes, needed) = match self.majority() {
             Some(needed) => (self.distinct(), needed),
@@ -203,8 +211,9 @@ fn reached_by<T: Ord>(number: usize, values: impl Iterator<Item = T>) -> Option<
 mod tests {
     use super::*;
 
-    /// Returns the epoch with which the sentinels vouch for the master `a`, if they do. An answer consists of the sentinel's
-    /// name, how many sentinels it knows of, the master that it names, and the epoch.
+    /// Returns the epoch with which the sentinels vouch for the master `a`, if they do. An answer
+    /// consists of the sentinel's name, how many sentinels it knows of, the master that it names,
+    /// and the epoch.
     fn epoch_of_a(named: usize, answers: &[(&str, usize, &str, u64)]) -> Option<u64> {
         let (mut votes, now) =
             (SentinelVotes::new(named, false, Mutation::default()), Instant::now());

@@ -14,7 +14,8 @@ use crate::protocol::{Count, Front, HolderId, Ticket, Verdict};
 pub(crate) enum Answer {
     /// No contender waits for this reply.
     Nothing,
-    /// The connection has joined its channels. The server has counted the subscribers right after the join.
+    /// The connection has joined its channels. The server has counted the subscribers right after
+    /// the join.
     Joined {
         /// Members of the lock channel. For a reader, without the other readers.
         members: u64,
@@ -23,7 +24,8 @@ pub(crate) enum Answer {
         /// Waiters in the line.
         line: u64,
     },
-    /// A ticket of the line. `None` if the server refuses to draw one, or its counter has an unusable value.
+    /// A ticket of the line. `None` if the server refuses to draw one, or its counter has an
+    /// unusable value.
     Ticket(Option<Ticket>),
     /// This number of waiters in the line received ping `number` of an observer.
     InLine(u32, u64),
@@ -33,17 +35,21 @@ pub(crate) enum Answer {
     Counts(Vec<u64>),
     /// The number of members of the lock channel.
     Counted(u64),
-    /// The number of members of the lock channel, counted for a reader. It includes that reader, but no other readers.
+    /// The number of members of the lock channel, counted for a reader. It includes that reader,
+    /// but no other readers.
     CountedWriters(u64),
     /// The number of waiters that are backing off, so that a foreign member can get the lock.
     Turn(u64),
     /// The server has executed ping `number`.
     Pinged(u32, Count),
-    /// The server has executed a reader's ping to the writers. `other_readers` is an estimate of those that wait.
+    /// The server has executed a reader's ping to the writers. `other_readers` is an estimate of
+    /// those that wait.
     PingedWriters { number: u32, count: Count, other_readers: u32, has_readers: bool },
-    /// The server has refused, with this error, the script that publishes ping `number` and counts the members in one step.
+    /// The server has refused, with this error, the script that publishes ping `number` and counts
+    /// the members in one step.
     ExactRefused(u32, String),
-    /// The script has published ping `number`, but its count cannot be trusted: this server's scripts are not atomic.
+    /// The script has published ping `number`, but its count cannot be trusted: this server's
+    /// scripts are not atomic.
     NotAtomic(u32),
     /// The connections, in the format of `CLIENT LIST`, or the server's error.
     Clients(Result<String, String>),
@@ -53,7 +59,8 @@ pub(crate) enum Answer {
     Token(u64),
     /// What has become of the claim for the reservation with this id.
     Claimed(HolderId, Result<Verdict, Box<Error>>),
-    /// A claim has found another holder's reservation. That holder's id announces this time: its session timeout plus its grace.
+    /// A claim has found another holder's reservation. That holder's id announces this time: its
+    /// session timeout plus its grace.
     Met(Duration),
     /// The reservation with this id is removed, or the server's error.
     Unreserved(HolderId, Result<(), Refusal>),
@@ -61,14 +68,16 @@ pub(crate) enum Answer {
     Period { hold: u64, is_stored: bool },
     /// Whether an entry excludes the member, or why the server cannot tell now.
     KeysChecked(Result<KeyCheck, Box<Error>>),
-    /// The lock is free: the connection has joined as the only member, and the key check has found no entry. `writers` is 1 if
-    /// the member is a writer, and 0 if it is a reader.
+    /// The lock is free: the connection has joined as the only member, and the key check has found
+    /// no entry. `writers` is 1 if the member is a writer, and 0 if it is a reader.
     Free { writers: u64 },
-    /// The entries of one mode, or why the server cannot tell now. The list is empty if the user may not ask.
+    /// The entries of one mode, or why the server cannot tell now. The list is empty if the user
+    /// may not ask.
     Entries(Result<Vec<ListedEntry>, Box<Error>>),
     /// How many connections were ended, or the server's error.
     Killed(Result<u64, String>),
-    /// Whether the note about a silent member is old enough for a reap. `false` if the server has refused the script.
+    /// Whether the note about a silent member is old enough for a reap. `false` if the server has
+    /// refused the script.
     Noted { is_old: bool },
     /// The connection has left the lock channel.
     Left,
@@ -76,7 +85,8 @@ pub(crate) enum Answer {
     Alive,
     /// Whether each of the channels has subscribers.
     Followed(Vec<bool>),
-    /// The reply to a command whose sender reads it itself (see `Commands::question`). It can be a refusal.
+    /// The reply to a command whose sender reads it itself (see `Commands::question`). It can be a
+    /// refusal.
     Reply(Reply),
 }
 
@@ -138,8 +148,9 @@ impl Reply {
         }
     }
 
-    /// Reads the hash with a lock's reservations, periods and pause. Each value has three words: an id of the master's time in
-    /// office, the expiry in milliseconds, and the holder's description in the form of a pong. A pause lacks the last one.
+    /// Reads the hash with a lock's reservations, periods and pause. Each value has three words: an
+    /// id of the master's time in office, the expiry in milliseconds, and the holder's description
+    /// in the form of a pong. A pause lacks the last one.
     pub(crate) fn entries(self) -> impl Iterator<Item = ListedEntry> {
         self.pairs().into_iter().filter_map(|(_, value)| {
             let text = value.text()?;

@@ -2,7 +2,8 @@
 
 use crate::protocol::Name;
 
-/// Names of channels in one buffer. A semaphore asks about hundreds of channels at a time, and this saves an allocation for each.
+/// Names of channels in one buffer. A semaphore asks about hundreds of channels at a time, and this
+/// saves an allocation for each.
 #[derive(Default)]
 pub struct ChannelList {
     text: String,

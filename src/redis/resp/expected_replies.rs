@@ -1,5 +1,6 @@
-//! The replies that are known in advance. If a lock is free, and no other client waits, the server answers each acquire
-//! and each release in the same way. It is much faster to compare its bytes than to parse them.
+//! The replies that are known in advance. If a lock is free, and no other client waits, the server
+//! answers each acquire and each release in the same way. It is much faster to compare its bytes
+//! than to parse them.
 
 use super::writer::{header, name};
 use crate::protocol::Name;
@@ -7,20 +8,23 @@ use crate::protocol::Name;
 /// In the expected bytes, a placeholder for any number. No channel name contains this byte.
 const ANY: u8 = 0;
 
-/// The usual replies to a series of commands: those for a free lock. If anything else comes, the parser reads it.
+/// The usual replies to a series of commands: those for a free lock. If anything else comes, the
+/// parser reads it.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedReplies {
     pub(crate) text: Vec<u8>,
     /// For how many commands `text` has the reply that they get if the lock is free.
     commands: usize,
-    /// What the client may conclude if all replies are the expected ones, for example that the member is alone.
+    /// What the client may conclude if all replies are the expected ones, for example that the
+    /// member is alone.
     outcome: Option<ExpectedOutcome>,
 }
 
 /// What it means if a series of commands gets exactly the expected replies.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ExpectedOutcome {
-    /// The member that has joined is the only one on the lock channel. `writers` is 1 if it is a writer, and 0 if it is a reader.
+    /// The member that has joined is the only one on the lock channel. `writers` is 1 if it is a
+    /// writer, and 0 if it is a reader.
     Alone { writers: u64 },
     /// The member is alone, and no entry excludes it.
     Free { writers: u64 },
@@ -33,8 +37,8 @@ pub(crate) enum ExpectedOutcome {
 }
 
 impl ExpectedReplies {
-    /// What the expected replies mean, for a series of `commands` commands. `None` if one of them has no expected reply, in which
-    /// case all replies have to be parsed.
+    /// What the expected replies mean, for a series of `commands` commands. `None` if one of them
+    /// has no expected reply, in which case all replies have to be parsed.
     pub(crate) fn outcome_of(&self, commands: usize) -> Option<ExpectedOutcome> {
         if self.commands == commands { self.outcome } else { None }
     }
@@ -57,9 +61,9 @@ impl ExpectedReplies {
         self.text.extend_from_slice(b":0\r\n");
     }
 
-    /// Expects the reply 0 to a key check, which means that no entry keeps the lock. After a join that is expected to find the
-    /// member alone, the replies together mean that the lock is free. After anything else they get no meaning here, and go to the
-    /// parser.
+    /// Expects the reply 0 to a key check, which means that no entry keeps the lock. After a join
+    /// that is expected to find the member alone, the replies together mean that the lock is free.
+    /// After anything else they get no meaning here, and go to the parser.
     pub(super) fn unreserved(&mut self) {
         self.unheard();
         self.outcome = match self.outcome {
@@ -89,7 +93,8 @@ impl ExpectedReplies {
         for channel in channels {
             self.text.extend_from_slice(push);
             name(&mut self.text, *channel);
-            // A confirmation ends with the number of all subscriptions of the connection, which is not known here.
+            // A confirmation ends with the number of all subscriptions of the connection, which is
+            // not known here.
             self.text.extend_from_slice(&[b':', ANY, b'\r', b'\n']);
         }
     }
@@ -100,9 +105,10 @@ impl ExpectedReplies {
         self.counts(counts.iter().copied());
     }
 
-    /// Expects that none of the channels has a subscriber. Replies are compared as bytes, so the unread rest of a pub/sub
-    /// message must never look like one. Other replies contain a random id for that. This reply needs no id, because it has
-    /// line breaks, which none of the library's messages contains.
+    /// Expects that none of the channels has a subscriber. Replies are compared as bytes, so the
+    /// unread rest of a pub/sub message must never look like one. Other replies contain a random id
+    /// for that. This reply needs no id, because it has line breaks, which none of the library's
+    /// messages contains.
     pub(super) fn unfollowed(&mut self, channels: &[Name<'_>]) {
         self.outcome = Some(ExpectedOutcome::Unfollowed(channels.len()));
         self.counts(channels.iter().map(|channel| (*channel, 0)));

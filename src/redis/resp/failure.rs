@@ -21,8 +21,8 @@ pub(crate) fn of_sentinel(status: Status) -> Error {
     Error::new(status, text)
 }
 
-/// The error for a command that has to succeed. `command` is the ACL rule for the command, and `names` the pattern for its keys
-/// or channels.
+/// The error for a command that has to succeed. `command` is the ACL rule for the command, and
+/// `names` the pattern for its keys or channels.
 pub(super) fn of_command(
     refusal: &Refusal,
     command: &'static str,
@@ -37,8 +37,8 @@ pub(super) fn of_command(
     }
 }
 
-/// The error for a command of the login. `unsupported` says what it means if the server does not know the command, and `rule` is
-/// the ACL rule for the command, if it needs one.
+/// The error for a command of the login. `unsupported` says what it means if the server does not
+/// know the command, and `rule` is the ACL rule for the command, if it needs one.
 pub(super) fn of_login(
     refusal: &Refusal,
     login: Option<&Login>,
@@ -48,7 +48,8 @@ pub(super) fn of_login(
     let status = refusal.reason.status();
     let lacks_password = login.is_some_and(|login| login.password.is_none());
     if lacks_password && refusal.reason == Reason::NotLoggedIn {
-        // The server's own words are left out. They advise another form of `HELLO`, which no user can act on.
+        // The server's own words are left out. They advise another form of `HELLO`, which no user
+        // can act on.
         let text = "the server needs a password, and the URL has none";
         return Error::new(status, text).caused_by(Some(Cause::NoPassword));
     }
@@ -72,7 +73,8 @@ pub(super) fn of_login(
             " (the password begins or ends with white space, which counts as part of it)",
         );
     }
-    // A user without a password is refused in the same words as an unknown user, so the missing password is only a hint.
+    // A user without a password is refused in the same words as an unknown user, so the missing
+    // password is only a hint.
     if status == Status::Auth && lacks_password {
         text.push_str(" (the URL has a user, but no password)");
     }
@@ -80,8 +82,8 @@ pub(super) fn of_login(
     Error::new(status, text).caused_by(refusal.reason.cause())
 }
 
-/// The error for a script that uses `named_errors.lua`, so that its refusal names the command that has failed. `what` is the
-/// script's purpose, and `keys` are the ACL patterns for its keys.
+/// The error for a script that uses `named_errors.lua`, so that its refusal names the command that
+/// has failed. `what` is the script's purpose, and `keys` are the ACL patterns for its keys.
 pub(crate) fn of_script(
     refusal: &Refusal,
     what: &str,

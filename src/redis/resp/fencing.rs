@@ -20,7 +20,8 @@ impl Commands {
         }
     }
 
-    /// Raises the counter to `token`, so that the next token is higher. A restart or a failover may have set the counter back.
+    /// Raises the counter to `token`, so that the next token is higher. A restart or a failover may
+    /// have set the counter back.
     pub(crate) fn restore_token(&mut self, names: &Names, token: u64, tokens: Tokens) {
         let expiry = match tokens {
             Tokens::Counted => 0,

@@ -11,7 +11,8 @@ use super::expected_replies::ExpectedOutcome;
 use crate::base::error::Error;
 use crate::protocol::Names;
 
-/// The longest payload that is read, in bytes. Real ones have a few hundred. Parsed JSON can take 100 times its size.
+/// The longest payload that is read, in bytes. Real ones have a few hundred. Parsed JSON can take
+/// 100 times its size.
 const MAX_PAYLOAD: usize = 64 * 1024;
 
 /// One thing that the server sent.
@@ -31,8 +32,8 @@ pub(crate) enum Frame {
     },
     /// The server ended a subscription.
     Unsubscribed { channel: Vec<u8> },
-    /// A node of a cluster refused a command on a shared connection, because it is not the master of the slot, or
-    /// cannot serve the slot now.
+    /// A node of a cluster refused a command on a shared connection, because it is not the master
+    /// of the slot, or cannot serve the slot now.
     SlotRefused {
         /// Who sent the command. `None` if it was the connection itself.
         owner: Option<Owner>,
@@ -49,7 +50,8 @@ pub(crate) enum Frame {
         purpose: CommandPurpose,
         why: Error,
     },
-    /// The server has refused an `UNSUBSCRIBE` of a shared connection for now, so the subscriptions remain.
+    /// The server has refused an `UNSUBSCRIBE` of a shared connection for now, so the subscriptions
+    /// remain.
     LeaveRefused(Box<RefusedLeave>),
 }
 
@@ -63,8 +65,8 @@ pub(crate) struct RefusedLeave {
     pub(crate) why: Error,
 }
 
-/// Identifies who sent a batch of commands on a connection that several locks share: the lock by its names, and its
-/// contender by the serial number.
+/// Identifies who sent a batch of commands on a connection that several locks share: the lock by
+/// its names, and its contender by the serial number.
 #[derive(Clone, Debug)]
 pub(crate) struct Owner {
     pub(crate) names: Arc<Names>,
@@ -84,14 +86,16 @@ impl Frame {
         })
     }
 
-    /// Reads a message: its channel and its payload. `None` if it is malformed, or concerns no lock.
+    /// Reads a message: its channel and its payload. `None` if it is malformed, or concerns no
+    /// lock.
     pub(crate) fn of_message(data: impl IntoIterator<Item = Value>) -> Option<Self> {
         let mut data = data.into_iter();
         match (data.next(), data.next()) {
             (_, Some(Value::BulkString(payload))) if payload == TEST_MESSAGE => None,
             (Some(Value::BulkString(channel)), Some(Value::BulkString(payload))) => {
-                // Drop only the payload, not the message. The message may be a pong, and without it its sender would look silent
-                // and be reaped. An empty pong is safe, because the sender of an unreadable pong is taken for a holder.
+                // Drop only the payload, not the message. The message may be a pong, and without it
+                // its sender would look silent and be reaped. An empty pong is safe, because the
+                // sender of an unreadable pong is taken for a holder.
                 let payload = if payload.len() > MAX_PAYLOAD { Vec::new() } else { payload };
                 Some(Self::Message { channel, payload })
             }

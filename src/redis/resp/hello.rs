@@ -13,9 +13,11 @@ pub(crate) enum Product {
     /// Redis and its forks, or a server that does not tell.
     #[default]
     Redis,
-    /// Like [`Untested`](Self::Untested). It also refuses `TYPE` in `CLIENT LIST` and `CLIENT KILL`.
+    /// Like [`Untested`](Self::Untested). It also refuses `TYPE` in `CLIENT LIST` and
+    /// `CLIENT KILL`.
     Dragonfly,
-    /// Another implementation, such as Garnet. Members may come and go during one command or script.
+    /// Another implementation, such as Garnet. Members may come and go during one command or
+    /// script.
     Untested,
 }
 
@@ -35,7 +37,8 @@ impl Product {
     }
 }
 
-/// The name of the server's product. `None` if it is one of [`TESTED`], or if the server does not tell.
+/// The name of the server's product. `None` if it is one of [`TESTED`], or if the server does not
+/// tell.
 pub(crate) fn untested_name(hello: &Value) -> Option<String> {
     // Dragonfly and Garnet call themselves `redis`, and add a field with their own version.
     let versioned = fields(hello)

@@ -1,5 +1,5 @@
-//! Reads the entries of a semaphore's holders for a waiter. The waiter is not on the holders' lock channels, so it cannot ping
-//! them.
+//! Reads the entries of a semaphore's holders for a waiter. The waiter is not on the holders' lock
+//! channels, so it cannot ping them.
 
 use std::time::Duration;
 
@@ -23,9 +23,10 @@ pub struct Holders {
 impl Commands {
     /// Sends the questions for the [`Holders`] of the semaphore with this gate and these slots.
     pub(crate) fn ask_holders(&mut self, gate: &Names, slots: &[Names]) {
-        // The server records a new master's pause separately for each lock, so read it for two parts of the semaphore. One is the
-        // size lock. But a waiter with another number of permits records the pause at another size lock. So also read it for the
-        // first slot, which is the same for any number of permits.
+        // The server records a new master's pause separately for each lock, so read it for two
+        // parts of the semaphore. One is the size lock. But a waiter with another number of permits
+        // records the pause at another size lock. So also read it for the first slot, which is the
+        // same for any number of permits.
         for paused in [gate.size(), slots.first()] {
             self.ask_pause(paused.unwrap_or(gate));
         }
@@ -38,8 +39,9 @@ impl Commands {
 impl Holders {
     pub(crate) fn read(mut answers: Vec<Reply>) -> Self {
         let slots = answers.split_off(answers.len().min(2 * PauseLeft::ANSWERS));
-        // During a pause, count only the entries that were written at the present master, whose id begins the pause's record.
-        // Entries from an earlier master may belong to holders that have released since.
+        // During a pause, count only the entries that were written at the present master, whose id
+        // begins the pause's record. Entries from an earlier master may belong to holders that have
+        // released since.
         let record = answers.get(1).cloned().and_then(Reply::text).unwrap_or_default();
         let term = record.split(' ').next().unwrap_or_default();
         let pauses = answers.as_chunks().0.iter().map(|it| PauseLeft::read(it.clone()).longest());

@@ -5,7 +5,8 @@ use super::expect::{Expect, KeyCheckPart};
 use crate::protocol::{Mode, Names};
 
 impl Commands {
-    /// Asks whether an entry excludes a member that wants this mode. With `is_split`, each key gets its own command.
+    /// Asks whether an entry excludes a member that wants this mode. With `is_split`, each key gets
+    /// its own command.
     pub(crate) fn check_keys(&mut self, names: &Names, wants: Mode, is_split: bool) {
         let [writer, readers] = [Mode::Exclusive, Mode::Shared].map(|of| names.reservation_key(of));
         let words = ["EXISTS".into(), writer.into(), readers.into()];
@@ -20,8 +21,9 @@ impl Commands {
             }
             Mode::Exclusive => self.push(Expect::KeysChecked(KeyCheckPart::Whole), &words),
         }
-        // Predict the usual reply, "no entry", so that it need not be parsed. This predicts only one reply. If the check was
-        // split into two commands above, the prediction is incomplete and is not used: the parser reads the replies.
+        // Predict the usual reply, "no entry", so that it need not be parsed. This predicts only
+        // one reply. If the check was split into two commands above, the prediction is incomplete
+        // and is not used: the parser reads the replies.
         self.expected.unreserved();
     }
 }

@@ -13,8 +13,8 @@ impl Login {
         self.user.as_deref().unwrap_or("default")
     }
 
-    /// Whether a text contains the user or the password, or the beginning of one, because servers shorten texts.
-    /// `default` is no secret.
+    /// Whether a text contains the user or the password, or the beginning of one, because servers
+    /// shorten texts. `default` is no secret.
     pub(super) fn is_in(&self, text: &str) -> bool {
         let user = self.user.as_deref().filter(|user| *user != "default");
         let words = [user, self.password.as_deref()];

@@ -1,10 +1,11 @@
 //! Encodes the commands of the lock protocol, and decodes the server's replies.
 //!
-//! This folder may use the types of `protocol` and the scripts of `reservations`. It has no socket, clock, mutex or log, and
-//! remembers nothing about a server: that is the job of `server`, the layer above.
+//! This folder may use the types of `protocol` and the scripts of `reservations`. It has no socket,
+//! clock, mutex or log, and remembers nothing about a server: that is the job of `server`, the
+//! layer above.
 //!
-//! Start with [`Commands`], which notes the reply that each command expects. Then read [`Expect::read`], which turns it into
-//! an [`Answer`].
+//! Start with [`Commands`], which notes the reply that each command expects. Then read
+//! [`Expect::read`], which turns it into an [`Answer`].
 
 mod answer;
 mod call;

@@ -1,5 +1,5 @@
-//! Asks the server how much is left of a lock's pause: the time for which a new master delays grants.
-//! `docs/internals/protocol.md`, section 3, describes the keys that are read.
+//! Asks the server how much is left of a lock's pause: the time for which a new master delays
+//! grants. `docs/internals/protocol.md`, section 3, describes the keys that are read.
 
 use std::time::Duration;
 
@@ -9,15 +9,16 @@ use super::expect::Expect;
 use crate::protocol::{Mode, Names};
 use crate::redis::reservations::PAUSE_FIELD;
 
-/// What is left of a lock's pause. The server records the pause's end only after it has refused a claim because of the pause.
-/// Both times are zero without that record, or if the user may not read it.
+/// What is left of a lock's pause. The server records the pause's end only after it has refused a
+/// claim because of the pause. Both times are zero without that record, or if the user may not read
+/// it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PauseLeft {
-    /// What is left of the ordinary pause, whose length comes from the reservation times of the members that have tried to
-    /// reserve the lock at this master.
+    /// What is left of the ordinary pause, whose length comes from the reservation times of the
+    /// members that have tried to reserve the lock at this master.
     pub(crate) own: Duration,
-    /// The rest of a longer pause that a member has stored, because it knows of a holder with longer times. This pause keeps all
-    /// members out.
+    /// The rest of a longer pause that a member has stored, because it knows of a holder with
+    /// longer times. This pause keeps all members out.
     pub(crate) stored: Duration,
     /// The time of the answer, in milliseconds since 1970 by the server's clock.
     pub(crate) now_ms: u64,
@@ -61,8 +62,9 @@ impl Commands {
         self.question(&["HGETALL", &names.reservation_key(Mode::Exclusive).to_string()]);
     }
 
-    /// Removes the longer pause that a member has stored on the server. The caller gets the reply. The separate key with the end
-    /// of the master's own pause stays: without it, the members would store the longer pause again.
+    /// Removes the longer pause that a member has stored on the server. The caller gets the reply.
+    /// The separate key with the end of the master's own pause stays: without it, the members would
+    /// store the longer pause again.
     pub(crate) fn end_stored_pause(&mut self, names: &Names) {
         self.remove_field(Expect::Question, names, Mode::Exclusive, PAUSE_FIELD, None);
     }

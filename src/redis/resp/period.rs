@@ -9,7 +9,8 @@ use crate::protocol::{HolderId, Mode, Names};
 use crate::redis::reservations::{PERIOD, PERIOD_FIELD};
 
 impl Commands {
-    /// Keeps the lock taken for this time, for the hold with this number. `pong` is what observers learn of the holder.
+    /// Keeps the lock taken for this time, for the hold with this number. `pong` is what observers
+    /// learn of the holder.
     pub(crate) fn begin_period(
         &mut self,
         hold: u64,
@@ -22,19 +23,21 @@ impl Commands {
         self.eval(Expect::Period(hold), &PERIOD, words![key], words![span, pong]);
     }
 
-    /// Makes the key that stores a period expire when its last entry ends. The holder's reservation is in the same key, and its
-    /// renewals have prolonged the key. Without this, the lock would stay taken beyond the period after the reservation is
-    /// removed.
+    /// Makes the key that stores a period expire when its last entry ends. The holder's reservation
+    /// is in the same key, and its renewals have prolonged the key. Without this, the lock would
+    /// stay taken beyond the period after the reservation is removed.
     pub(crate) fn trim_period(&mut self, names: &Names, mode: Mode) {
         self.remove_field(Expect::BestEffort, names, mode, "", None);
     }
 
-    /// Ends the period of this mode. The caller gets the reply, as for a [`question`](Self::question).
+    /// Ends the period of this mode. The caller gets the reply, as for a
+    /// [`question`](Self::question).
     pub(crate) fn end_period(&mut self, names: &Names, mode: Mode) {
         self.remove_field(Expect::Question, names, mode, PERIOD_FIELD, None);
     }
 
-    /// Ends the period of a writer, if the member with this id has begun it. The reply is reported as `Answer::Unreserved`.
+    /// Ends the period of a writer, if the member with this id has begun it. The reply is reported
+    /// as `Answer::Unreserved`.
     pub(crate) fn remove_period(&mut self, names: &Names, holder: HolderId) {
         self.cancel_period(Expect::Unreserved(holder), names, &holder.to_string());
     }

@@ -1,4 +1,5 @@
-//! The errors that servers send. Only this file reads their words, and all other code matches on the [`Reason`].
+//! The errors that servers send. Only this file reads their words, and all other code matches on
+//! the [`Reason`].
 
 use std::fmt;
 
@@ -14,10 +15,11 @@ const MAX_SHOWN: usize = 300;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) reason: Reason,
-    /// The command that the error names. `None` unless it is one of the few in [`NamedCommand`], whose refusals need special
-    /// handling.
+    /// The command that the error names. `None` unless it is one of the few in [`NamedCommand`],
+    /// whose refusals need special handling.
     pub(super) command: Option<NamedCommand>,
-    /// The error's code and words, without the arguments that the server repeats for an unknown command.
+    /// The error's code and words, without the arguments that the server repeats for an unknown
+    /// command.
     line: Box<str>,
 }
 
@@ -38,9 +40,9 @@ pub(crate) enum Reason {
     ForbiddenInScript(Lacks),
     UnknownCommand,
     UnknownSubcommand,
-    /// The error says that the command is unknown, but does not begin with `ERR`, so it may be a proxy's report of a temporary
-    /// fault. The client may try another command instead. But it must not conclude that the server has no key checks, and take
-    /// locks without them.
+    /// The error says that the command is unknown, but does not begin with `ERR`, so it may be a
+    /// proxy's report of a temporary fault. The client may try another command instead. But it must
+    /// not conclude that the server has no key checks, and take locks without them.
     PerhapsUnknown,
     /// The server knows `ACL DRYRUN`, but not the command that it is asked to try.
     CommandNotFound,
@@ -62,8 +64,8 @@ pub(crate) enum Reason {
     ReadOnly,
     /// The server is a replica without a link to its master.
     MasterDown,
-    /// A command in a script has failed for a temporary reason, such as a full memory. Only the error's words show that, not its
-    /// code.
+    /// A command in a script has failed for a temporary reason, such as a full memory. Only the
+    /// error's words show that, not its code.
     NotNowInScript,
 
     /// The server is not a node of a cluster.
@@ -74,7 +76,8 @@ pub(crate) enum Reason {
     Ask,
     /// The slot is being moved, and this node has only some of the keys.
     TryAgain,
-    /// A script has used a key that this node does not have, for example while the slot is being moved.
+    /// A script has used a key that this node does not have, for example while the slot is being
+    /// moved.
     KeyNotLocal,
     /// The command's keys are in different slots.
     CrossSlot,
@@ -123,7 +126,8 @@ impl Refusal {
         Some(Self::new(&format!("{} {}", error.code(), error.details().unwrap_or_default())))
     }
 
-    /// The refusal that `ACL DRYRUN` predicts. Its reply is a text, and not an error. `None` if the command is allowed.
+    /// The refusal that `ACL DRYRUN` predicts. Its reply is a text, and not an error. `None` if the
+    /// command is allowed.
     pub(crate) fn of_dry_run(text: &str) -> Option<Self> {
         text.contains("no permissions").then(|| Self::new(&format!("NOPERM {text}")))
     }
@@ -132,7 +136,8 @@ impl Refusal {
         self.line.split(' ').next().unwrap_or_default()
     }
 
-    /// Whether the code is `ERR`. Servers use that code for what they can never do, and other codes for temporary states.
+    /// Whether the code is `ERR`. Servers use that code for what they can never do, and other codes
+    /// for temporary states.
     pub(crate) fn is_generic(&self) -> bool {
         self.code() == "ERR"
     }
@@ -142,41 +147,47 @@ impl Refusal {
         clean(self.line.split_once(' ').map_or("", |(_, words)| words))
     }
 
-    /// Whether this reply to `EVALSHA` refuses the command itself. Not all servers name the command.
+    /// Whether this reply to `EVALSHA` refuses the command itself. Not all servers name the
+    /// command.
     pub(crate) fn forbids_hashes(&self) -> bool {
         self.command == Some(NamedCommand::EvalSha)
             || self.reason.is_unknown()
             || self.reason == Reason::Forbidden(Lacks::Command)
     }
 
-    /// Whether this reply to `HELLO 3` shows that the server speaks only RESP2. It may be older than RESP3, or refuse `HELLO` in
-    /// general or to this user.
+    /// Whether this reply to `HELLO 3` shows that the server speaks only RESP2. It may be older
+    /// than RESP3, or refuse `HELLO` in general or to this user.
     pub(crate) fn shows_resp2_only(&self) -> bool {
         match self.reason {
             Reason::NoResp3 | Reason::Forbidden(_) => true,
-            // Before a login, Valkey 9 answers an unknown command with `NOAUTH` too. A server that knows `HELLO` names it in that
-            // error, so an error without the name means that `HELLO` is unknown.
+            // Before a login, Valkey 9 answers an unknown command with `NOAUTH` too. A server that
+            // knows `HELLO` names it in that error, so an error without the name means that `HELLO`
+            // is unknown.
             Reason::NotLoggedIn => self.command != Some(NamedCommand::Hello),
             reason => reason.is_unknown(),
         }
     }
 
-    /// Whether the error repeats the user or the password. Servers repeat arguments in unpredictable ways.
+    /// Whether the error repeats the user or the password. Servers repeat arguments in
+    /// unpredictable ways.
     pub(super) fn repeats(&self, login: &Login) -> bool {
         login.is_in(&self.line)
     }
 
-    /// Splits the text of a script's error from the command that `named_errors.lua` has added, if there is one.
+    /// Splits the text of a script's error from the command that `named_errors.lua` has added, if
+    /// there is one.
     pub(crate) fn split_command(&self) -> (String, Option<String>) {
         let shown = self.to_string();
-        // `named_errors.lua` appends " @command". A user's name in the error can begin with `@` too, but is never the last word.
+        // `named_errors.lua` appends " @command". A user's name in the error can begin with `@`
+        // too, but is never the last word.
         match shown.rsplit_once(" @").filter(|(_, command)| !command.contains(' ')) {
             Some((text, command)) => (text.to_owned(), Some(command.to_owned())),
             None => (shown, None),
         }
     }
 
-    /// The end of a message that names this ACL rule as missing. Empty if the refusal has another reason.
+    /// The end of a message that names this ACL rule as missing. Empty if the refusal has another
+    /// reason.
     pub(crate) fn missing_rule(&self, rule: &str) -> String {
         match self.reason {
             Reason::Forbidden(_) => format!(" (missing rule: {rule})"),
@@ -226,7 +237,8 @@ fn classify(code: &str, words: &str) -> Reason {
         "CROSSSLOT" => CrossSlot,
         "CLUSTERDOWN" if has(&["not served"]) => SlotUnserved,
         "CLUSTERDOWN" => ClusterDown,
-        // A `NOQUORUM` without the word "majority" means that the sentinel sees a majority, but fewer than its configured quorum.
+        // A `NOQUORUM` without the word "majority" means that the sentinel sees a majority, but
+        // fewer than its configured quorum.
         "NOQUORUM" if has(&["majority"]) => NoMajority,
         // Some errors name the command in between, as in "Unknown PUBSUB subcommand".
         _ if lower.starts_with("unknown ") && lower.contains("command") => {
@@ -246,7 +258,8 @@ fn classify(code: &str, words: &str) -> Reason {
         _ if words == "syntax error" => Syntax,
         _ if has(&["cluster support disabled"]) => NoCluster,
         "ERR" if has(&["not an integer", "overflow"]) => WrongValue,
-        // The rest are errors of a command in a script. Redis 6 and older put the command's code among the words.
+        // The rest are errors of a command in a script. Redis 6 and older put the command's code
+        // among the words.
         _ if has(&["NOPERM", "user executing the script", "ACL failure"]) => {
             ForbiddenInScript(lacks)
         }
@@ -293,8 +306,8 @@ impl Reason {
         matches!(self, Self::UnknownCommand | Self::UnknownSubcommand | Self::PerhapsUnknown)
     }
 
-    /// Whether this refusal proves that the node is the master of the key's slot. A node gives these errors only after it has
-    /// checked that the slot is its own and that the cluster is up.
+    /// Whether this refusal proves that the node is the master of the key's slot. A node gives
+    /// these errors only after it has checked that the slot is its own and that the cluster is up.
     pub(crate) fn is_the_masters(self) -> bool {
         use Reason::*;
         matches!(self, Ask | Busy | CannotSave | TooFewReplicas | OutOfMemory)
@@ -323,12 +336,13 @@ fn without_arguments(line: &str) -> &str {
     line.find(", with args").map_or(line, |end| &line[..end])
 }
 
-/// Removes the names of users, keys and channels from an error's words. Otherwise a user named `data-access` would change what
-/// the error means.
+/// Removes the names of users, keys and channels from an error's words. Otherwise a user named
+/// `data-access` would change what the error means.
 fn without_names(words: &str) -> String {
     // The name of a key or a channel comes after these words.
     let words = words.split_inclusive("permissions to access").next().unwrap_or_default();
-    // A user's name has no spaces. The forms are "User NAME has no permissions" and "User 'NAME' not found".
+    // A user's name has no spaces. The forms are "User NAME has no permissions" and "User 'NAME'
+    // not found".
     match words.split_once(" has no ") {
         Some((subject, rest)) => {
             format!("{} {rest}", subject.rsplit_once(' ').map_or("", |(before, _)| before))

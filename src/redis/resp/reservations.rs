@@ -1,4 +1,5 @@
-//! The commands for reservations, and their replies. `docs/internals/safety.md`, section 6, has the rules.
+//! The commands for reservations, and their replies. `docs/internals/safety.md`, section 6, has the
+//! rules.
 
 use std::time::Duration;
 
@@ -26,9 +27,9 @@ pub(crate) struct ClaimArguments<'a> {
 }
 
 impl Commands {
-    /// Adds a run of [`RESERVE`]. `clock` is the key that says since when the server is the master. The script uses five keys.
-    /// Without `declares_all`, four of them are passed as plain arguments, because a cluster can refuse a script that declares
-    /// all five.
+    /// Adds a run of [`RESERVE`]. `clock` is the key that says since when the server is the master.
+    /// The script uses five keys. Without `declares_all`, four of them are passed as plain
+    /// arguments, because a cluster can refuse a script that declares all five.
     pub(crate) fn reserve(
         &mut self,
         expect: Expect,
@@ -85,18 +86,20 @@ impl Commands {
         self.remove_entry(Expect::Unreserved(entry.id), names, entry);
     }
 
-    /// Removes an entry whose own connection has ended. This needs the script, because `HDEL` does not shorten the key's
-    /// expiry. If the key also stores a period, it would outlast that period.
+    /// Removes an entry whose own connection has ended. This needs the script, because `HDEL` does
+    /// not shorten the key's expiry. If the key also stores a period, it would outlast that period.
     pub(crate) fn unreserve_orphan(&mut self, names: &Names, entry: &Entry) {
         let (expect, term) =
             (Expect::Unreserved(entry.id), entry.removable_in(Mutation::default()));
         self.remove_field(expect, names, entry.mode, &entry.id.hex()[..], term);
     }
 
-    /// Ends the lock's pause early, at the master that `term` identifies. A pause gives earlier holders time to return. It is no
-    /// longer needed once the only earlier holder, a writer, has returned and releases the lock.
+    /// Ends the lock's pause early, at the master that `term` identifies. A pause gives earlier
+    /// holders time to return. It is no longer needed once the only earlier holder, a writer, has
+    /// returned and releases the lock.
     ///
-    /// A key records that. It lives for `span`, the length of the pause, plus the time for which the sentinels' votes stay valid.
+    /// A key records that. It lives for `span`, the length of the pause, plus the time for which
+    /// the sentinels' votes stay valid.
     pub(crate) fn end_pause(&mut self, names: &Names, term: &str, span: Duration) {
         let (key, record) = (names.pause_key(), format!("{term} returned"));
         self.push(
@@ -116,8 +119,9 @@ impl Commands {
         }
     }
 
-    /// Removes a reservation, a period or a stored pause. With `holder`, the entry is removed only if its value contains that
-    /// text, which is the id of a member or of a master's term. Afterwards the key lives only as long as its other entries.
+    /// Removes a reservation, a period or a stored pause. With `holder`, the entry is removed only
+    /// if its value contains that text, which is the id of a member or of a master's term.
+    /// Afterwards the key lives only as long as its other entries.
     pub(crate) fn remove_field<'a>(
         &mut self,
         expect: Expect,
@@ -130,13 +134,15 @@ impl Commands {
         self.eval(expect, &REMOVE_FIELD, words![names.reservation_key(mode)], &arguments);
     }
 
-    /// For `portalock doctor`: tries the scripts of `reconnect` and `fencing_clock` on a lock that nobody uses, and leaves no
-    /// key. Returns how many replies the caller gets. The last two have the run id and the replication id.
+    /// For `portalock doctor`: tries the scripts of `reconnect` and `fencing_clock` on a lock that
+    /// nobody uses, and leaves no key. Returns how many replies the caller gets. The last two have
+    /// the run id and the replication id.
     pub(crate) fn try_scripts(&mut self, names: &Names, declares_all: bool) -> usize {
         let master_key =
             Names::master_key(names.slot_of_keys()).replace("portalock", "doctor:portalock");
-        // Create the key that says since when the server is the master, and give it an expiry. The script would create it without
-        // one, and it would stay for ever if the connection ended before the removal below.
+        // Create the key that says since when the server is the master, and give it an expiry. The
+        // script would create it without one, and it would stay for ever if the connection ended
+        // before the removal below.
         self.push(Expect::BestEffort, words!["SET", master_key.as_str(), "1 0", "PX", "3600000"]);
         let (before, second) = (self.asked.len(), Duration::from_secs(1));
         let assumed = AssumedTerm {
@@ -173,8 +179,8 @@ impl Commands {
     }
 }
 
-/// Reads the reply of [`RESERVE`]. Also returns the longest time that a holder announces, among the entries that the script has
-/// read.
+/// Reads the reply of [`RESERVE`]. Also returns the longest time that a holder announces, among the
+/// entries that the script has read.
 pub(crate) fn claim_outcome(reply: &Value) -> Option<(ClaimOutcome, Option<Duration>)> {
     let [result, master @ .., wait, Value::Int(announcement)] = reply.as_sequence()? else {
         return None;

@@ -42,8 +42,8 @@ pub(crate) const MASTER_KEY: &str = "~*portalock-master";
 /// [`HOLD_KEY`] and [`MASTER_KEY`] together.
 pub(crate) const HOLD_KEYS: &str = "~NAME*-lock-hold* ~*portalock-master";
 
-/// Pairs of an ACL rule for a single server and the rule that replaces it in a cluster, which has other commands and key names. A
-/// lock whose own name contains braces may need different rules.
+/// Pairs of an ACL rule for a single server and the rule that replaces it in a cluster, which has
+/// other commands and key names. A lock whose own name contains braces may need different rules.
 const IN_CLUSTER: [(&str, &str); 9] = [
     (HOLD_KEY, "~{NAME*}~lock-hold*"),
     (HOLD_KEYS, "~{NAME*}~lock-hold* ~*portalock-master"),
@@ -79,7 +79,8 @@ pub(crate) fn in_topology(rule: &'static str, in_cluster: bool) -> &'static str 
     if in_cluster { sharded(rule) } else { rule }
 }
 
-/// Returns the ACL rule that a user needs in a cluster in place of `rule`, or `rule` itself if it is the same there.
+/// Returns the ACL rule that a user needs in a cluster in place of `rule`, or `rule` itself if it
+/// is the same there.
 pub(crate) fn sharded(rule: &'static str) -> &'static str {
     let other = IN_CLUSTER.iter().find(|(plain, _)| *plain == rule);
     other.map_or(rule, |(_, sharded)| sharded)

@@ -1,5 +1,5 @@
-//! Writes RESP. A command is an array of bulk strings. So are the replies of the server that are known in advance
-//! ([`ExpectedReplies`](super::expected_replies::ExpectedReplies)).
+//! Writes RESP. A command is an array of bulk strings. So are the replies of the server that are
+//! known in advance ([`ExpectedReplies`](super::expected_replies::ExpectedReplies)).
 
 use itoa::Buffer;
 use redis::Value;
@@ -86,8 +86,8 @@ pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     joined(out, [bytes]);
 }
 
-/// Writes a bulk string that consists of these parts. The function is inlined for speed: copying a part whose length the compiler
-/// knows then takes only a few instructions.
+/// Writes a bulk string that consists of these parts. The function is inlined for speed: copying a
+/// part whose length the compiler knows then takes only a few instructions.
 #[inline(always)]
 fn joined<const PARTS: usize>(out: &mut Vec<u8>, parts: [&[u8]; PARTS]) {
     header(out, b'$', parts.iter().map(|part| part.len()).sum());
@@ -101,8 +101,8 @@ fn joined<const PARTS: usize>(out: &mut Vec<u8>, parts: [&[u8]; PARTS]) {
 #[inline(always)]
 pub(crate) fn header(out: &mut Vec<u8>, kind: u8, number: usize) {
     match u8::try_from(number) {
-        // Short numbers have their own cases for speed: one acquire and release write about sixty of these lines, and a line of
-        // fixed length is copied in one step.
+        // Short numbers have their own cases for speed: one acquire and release write about sixty
+        // of these lines, and a line of fixed length is copied in one step.
         Ok(n @ ..10) => out.extend_from_slice(&[kind, b'0' + n, b'\r', b'\n']),
         Ok(n @ ..100) => out.extend_from_slice(&[kind, b'0' + n / 10, b'0' + n % 10, b'\r', b'\n']),
         _ => long_header(out, kind, number),

@@ -1,5 +1,5 @@
-//! Asks for how long a server has been the master, as a claim would count it. Unlike a claim, this writes no key, and so does not
-//! begin the pause.
+//! Asks for how long a server has been the master, as a claim would count it. Unlike a claim, this
+//! writes no key, and so does not begin the pause.
 
 use std::time::{Duration, Instant};
 
@@ -13,8 +13,9 @@ use crate::redis::reservations::{AgeSource, Quorum, Replication, clock_key};
 use crate::redis::resp::{Commands, field, millis_of};
 
 impl BlockingConnection<'_> {
-    /// Returns for how long, at least, a claim for this lock would find the server to have been the master. `None` if the server
-    /// does not tell its time, or the id that tells it from other masters.
+    /// Returns for how long, at least, a claim for this lock would find the server to have been the
+    /// master. `None` if the server does not tell its time, or the id that tells it from other
+    /// masters.
     pub(crate) fn age_of_master(
         &mut self,
         names: &Names,
@@ -54,8 +55,8 @@ impl BlockingConnection<'_> {
         let was_promoted = field(&replication, "second_repl_offset") != Some("-1");
         let now = Instant::now();
         term.set_quorum(quorum);
-        // `conclude` normally judges the replies to a claim. No claim was sent here, so its result is ignored: the call only
-        // records the term and its age, which `assume` reads next.
+        // `conclude` normally judges the replies to a claim. No claim was sent here, so its result
+        // is ignored: the call only records the term and its age, which `assume` reads next.
         let _ = term.conclude(Some(Replication { id, was_promoted }), now);
         let assumed = term.assume(now);
         let age = |clock: &String| {

@@ -1,5 +1,5 @@
-//! Decides what each claim for a reservation has to ask, and judges the master's term by the replies. `docs/internals/safety.md`,
-//! section 6, has the rules.
+//! Decides what each claim for a reservation has to ask, and judges the master's term by the
+//! replies. `docs/internals/safety.md`, section 6, has the rules.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,8 +29,9 @@ const SETTING_EVERY: Duration = Duration::from_secs(1);
 /// What a connection has learned about reservations at its server.
 #[derive(Debug)]
 pub(crate) struct Claims {
-    /// Whether claims declare all their keys to the server. A cluster refuses that if the keys are in different slots, as with a
-    /// URL for one node, or while their slot is being moved. A script may still use keys that it has not declared.
+    /// Whether claims declare all their keys to the server. A cluster refuses that if the keys are
+    /// in different slots, as with a URL for one node, or while their slot is being moved. A script
+    /// may still use keys that it has not declared.
     declares_all: bool,
     pub(crate) key_check_support: KeyCheckSupport,
     pub(crate) term: Box<MasterTerm>,
@@ -38,21 +39,23 @@ pub(crate) struct Claims {
     has_asked_policy: bool,
     /// `None` unless the URL has `fixed_server=yes`.
     fixed_server: Option<Arc<FixedServer>>,
-    /// How the URL leads to the server: "sentinel", or the server's address. It becomes part of the name of the key that says
-    /// since when the server is the master. `None` if all clients use the same key ([`Server::way`]).
+    /// How the URL leads to the server: "sentinel", or the server's address. It becomes part of the
+    /// name of the key that says since when the server is the master. `None` if all clients use the
+    /// same key ([`Server::way`]).
     way: Option<Box<str>>,
     node_timeout: Arc<NodeTimeout>,
     asked_setting: Option<Instant>,
     needs_run_id: Arc<AtomicBool>,
-    /// The id of the server's process, from the reply to [`ClaimPart::RunId`]. It identifies the term if the server has no
-    /// replication id. A claim has several replies, and this is kept until the last has come.
+    /// The id of the server's process, from the reply to [`ClaimPart::RunId`]. It identifies the
+    /// term if the server has no replication id. A claim has several replies, and this is kept
+    /// until the last has come.
     run_id: Option<Box<str>>,
-    /// What the client knows of sentinels that watch the server although the URL does not name them. Reservations are prolonged
-    /// once such sentinels are seen. `None` if that does not apply ([`Server::extends_reservations`]), for example because the
-    /// URL sets `reservation_time`.
+    /// What the client knows of sentinels that watch the server although the URL does not name
+    /// them. Reservations are prolonged once such sentinels are seen. `None` if that does not apply
+    /// ([`Server::extends_reservations`]), for example because the URL sets `reservation_time`.
     hidden_sentinels: Option<Arc<HiddenSentinels>>,
-    /// The number of sentinels that watch this server, from the reply to [`ClaimPart::Sentinels`]. It is kept until the script of
-    /// the same claim has answered.
+    /// The number of sentinels that watch this server, from the reply to [`ClaimPart::Sentinels`].
+    /// It is kept until the script of the same claim has answered.
     sentinels: Option<u64>,
     lacks_replicas_since: Option<Instant>,
 }
@@ -85,8 +88,9 @@ impl Claims {
         }
     }
 
-    /// Prolongs the entry if the client has seen sentinels that its URL does not name. After such sentinels have promoted a
-    /// replica, the old master still acts as a master for a while, and the entry has to cover that time.
+    /// Prolongs the entry if the client has seen sentinels that its URL does not name. After such
+    /// sentinels have promoted a replica, the old master still acts as a master for a while, and
+    /// the entry has to cover that time.
     pub(crate) fn extend(&self, entry: &mut Entry) {
         if self.hidden_sentinels.as_ref().is_some_and(|hidden| hidden.are_seen()) {
             entry.life = entry.needed + DEMOTED_WITHIN;
@@ -98,8 +102,8 @@ impl Claims {
         self.lacks_replicas_since
     }
 
-    /// Asks whether the server evicts keys, which would end entries early, unless the client knows that. Call it before storing
-    /// an entry.
+    /// Asks whether the server evicts keys, which would end entries early, unless the client knows
+    /// that. Call it before storing an entry.
     pub(crate) fn ask_memory_policy(&mut self, commands: &mut Commands) {
         if !std::mem::replace(&mut self.has_asked_policy, true) && !self.memory_policy.is_known() {
             commands.push(Expect::MemoryPolicy, &["INFO".into(), "memory".into()]);
@@ -150,8 +154,9 @@ impl Claims {
         commands.push(expect(ClaimPart::Term), &["INFO".into(), "replication".into()]);
     }
 
-    /// Reads the replies to claims and to `INFO memory`. Returns `None` unless the reply belongs to a claim. The refusal of a
-    /// renewal becomes an answer and not an error, because the holder keeps its lock for now.
+    /// Reads the replies to claims and to `INFO memory`. Returns `None` unless the reply belongs to
+    /// a claim. The refusal of a renewal becomes an answer and not an error, because the holder
+    /// keeps its lock for now.
     pub(super) fn read(
         &mut self,
         expect: Expect,
@@ -173,7 +178,8 @@ impl Claims {
         }
     }
 
-    /// Returns the answer for a claim whose `EVALSHA` the server has refused. The verdict makes the hold repeat the claim.
+    /// Returns the answer for a claim whose `EVALSHA` the server has refused. The verdict makes the
+    /// hold repeat the claim.
     pub(super) fn script_not_run(&mut self, id: HolderId) -> Answer {
         self.sentinels = None;
         Answer::Claimed(id, Ok(Verdict::Void))
@@ -207,8 +213,8 @@ impl Claims {
                 }
                 if let Some(hidden) = &self.hidden_sentinels {
                     hidden.note_claim(self.sentinels.take(), outcome.is_in_pause);
-                    // The claim was sent before the sentinels were seen, so its entry was not prolonged to cover their failover.
-                    // Have the claim repeated.
+                    // The claim was sent before the sentinels were seen, so its entry was not
+                    // prolonged to cover their failover. Have the claim repeated.
                     if hidden.are_seen() && !is_extended {
                         outcome.verdict = Verdict::Void;
                     }
@@ -224,7 +230,8 @@ impl Claims {
                     && !self.term.mutation.is(Mutant::PromotionIgnored)
                 {
                     fixed.warn_of_promotion();
-                    // A promoted replica was running before it became the master, so its uptime would end the pause too early.
+                    // A promoted replica was running before it became the master, so its uptime
+                    // would end the pause too early.
                     self.term.age_replies().uptime = Duration::ZERO;
                 }
             }
@@ -245,7 +252,8 @@ impl Claims {
         Ok(Answer::Nothing)
     }
 
-    /// Ends a claim with the reply to `INFO replication`. `None` if the server has refused the script.
+    /// Ends a claim with the reply to `INFO replication`. `None` if the server has refused the
+    /// script.
     fn conclude(&mut self, reply: &Value, now: Instant) -> Result<Option<Verdict>> {
         let (info, run_id) = (text_of(reply), self.run_id.take());
         if let Some(fixed) = &self.fixed_server
@@ -271,8 +279,8 @@ impl Claims {
     }
 
     fn refused(&mut self, refusal: &Refusal) -> Result<Verdict> {
-        // If the error names no command in the script, the cluster has refused the script for the keys that it declares. Repeat
-        // the claim with only one declared key.
+        // If the error names no command in the script, the cluster has refused the script for the
+        // keys that it declares. Repeat the claim with only one declared key.
         if matches!(refusal.reason, Reason::CrossSlot | Reason::TryAgain)
             && matches!(refusal.split_command(), (_, None))
         {

@@ -1,8 +1,9 @@
 //! A URL for one server that leads to a node of a cluster.
 //!
-//! Each node counts only its own subscribers, so each master would grant the same lock. The first login finds out that the server
-//! is a node, and fails. Later logins ask how many masters there are. The user may lack the right to ask that, so each attempt
-//! also sends a harmless write to a key of its lock. Only one node of a cluster accepts that write.
+//! Each node counts only its own subscribers, so each master would grant the same lock. The first
+//! login finds out that the server is a node, and fails. Later logins ask how many masters there
+//! are. The user may lack the right to ask that, so each attempt also sends a harmless write to a
+//! key of its lock. Only one node of a cluster accepts that write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,8 +45,8 @@ impl ClusterNode {
         self.pin.is_some()
     }
 
-    /// Returns the check for a new connection, or `None` with `cluster_node=pinned`. `url` builds the cluster URL that errors
-    /// suggest.
+    /// Returns the check for a new connection, or `None` with `cluster_node=pinned`. `url` builds
+    /// the cluster URL that errors suggest.
     pub(super) fn check(self: &Arc<Self>, url: impl FnOnce() -> String) -> Option<NodeCheck> {
         Some(match &self.pin {
             Some(Pin::Id(id)) => NodeCheck::Pinned(id.clone()),
@@ -70,11 +71,13 @@ impl ClusterNode {
     }
 }
 
-/// The check, on one connection, that the server is not one of several masters that would each grant the lock.
+/// The check, on one connection, that the server is not one of several masters that would each
+/// grant the lock.
 pub(super) enum NodeCheck {
     /// No connection of the client has found a cluster node so far.
     Unsuspected(Arc<ClusterNode>),
-    /// An earlier connection has found a cluster node, so this one has to find out whether there are other masters.
+    /// An earlier connection has found a cluster node, so this one has to find out whether there
+    /// are other masters.
     Suspected {
         /// The URL of the cluster, for errors.
         url: Box<str>,
@@ -92,8 +95,9 @@ impl NodeCheck {
         matches!(self, Self::Suspected { .. })
     }
 
-    /// Which questions about a cluster the login has to send. Usually the reply to `HELLO` shows whether the server is a cluster
-    /// node. A RESP2 server may lack `HELLO`, so it is asked for `CLUSTER INFO` even if no node was found before.
+    /// Which questions about a cluster the login has to send. Usually the reply to `HELLO` shows
+    /// whether the server is a cluster node. A RESP2 server may lack `HELLO`, so it is asked for
+    /// `CLUSTER INFO` even if no node was found before.
     pub(super) fn questions(&self, is_resp2: bool) -> NodeQuestions {
         match self {
             Self::Unsuspected(_) if is_resp2 => NodeQuestions::Masters,
@@ -135,7 +139,8 @@ impl NodeCheck {
         let size = |line: &str| line.strip_prefix("cluster_size:")?.trim().parse::<u64>().ok();
         let Some(masters) = text.lines().find_map(size) else { return Ok(()) };
         let Self::Suspected { url, id, is_alone } = self else { return self.read_mode("cluster") };
-        // A master that has just started reports the size 1 until its cluster is up, so the size alone proves nothing.
+        // A master that has just started reports the size 1 until its cluster is up, so the size
+        // alone proves nothing.
         let is_sure =
             text.lines().any(|line| matches!(line, "cluster_state:ok" | "cluster_known_nodes:1"));
         *is_alone = is_sure && masters <= 1;
@@ -145,9 +150,9 @@ impl NodeCheck {
         }
     }
 
-    /// Handles the reply to `Commands::touch_key`, a harmless write that a cluster node refuses if another node has the key. For
-    /// a server that may be a cluster node although the URL names a single server, this fails if the refusal shows other masters,
-    /// or cannot rule them out.
+    /// Handles the reply to `Commands::touch_key`, a harmless write that a cluster node refuses if
+    /// another node has the key. For a server that may be a cluster node although the URL names a
+    /// single server, this fails if the refusal shows other masters, or cannot rule them out.
     pub(super) fn read_touch(&self, reply: &Value, only_observes: bool) -> Result<()> {
         let (Self::Suspected { url, id, is_alone }, Some(refusal)) = (self, Refusal::of(reply))
         else {
@@ -158,8 +163,8 @@ impl NodeCheck {
                 Err(wrong_url("with several masters", url, id.as_deref()))
             }
             reason if *is_alone || reason.is_the_masters() => Ok(()),
-            // The documented ACL user for observers may neither send `CLUSTER INFO` nor touch a key. Let it pass: an observer
-            // cannot become a second holder.
+            // The documented ACL user for observers may neither send `CLUSTER INFO` nor touch a
+            // key. Let it pass: an observer cannot become a second holder.
             Reason::Forbidden(_) if only_observes => Ok(()),
             Reason::Forbidden(_) => {
                 let which =
@@ -184,8 +189,8 @@ fn wrong_url(which: &str, url: &str, id: Option<&str>) -> Error {
     Error::new(Status::Unsupported, text)
 }
 
-/// The error for a node that is not the pinned one. Its status allows a retry, because the next connection may lead to the right
-/// node.
+/// The error for a node that is not the pinned one. Its status allows a retry, because the next
+/// connection may lead to the right node.
 fn other_node(id: &str) -> Error {
     let text = format!(
         "the address has led to node {id}, and the URL parameter cluster_node names another; if it leads to several \

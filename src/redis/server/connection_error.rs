@@ -15,13 +15,14 @@ pub(crate) enum ConnectionError {
     Connect(io::Error),
     /// The connection ended.
     Closed(Option<io::Error>),
-    /// The server sent something that is not RESP, or not an answer to the command. `true` if it has sent no valid
-    /// reply before.
+    /// The server sent something that is not RESP, or not an answer to the command. `true` if it
+    /// has sent no valid reply before.
     Garbage(bool),
-    /// The server garbled a message that the connection published to itself. The next connection uses RESP2.
+    /// The server garbled a message that the connection published to itself. The next connection
+    /// uses RESP2.
     GarbledEcho,
-    /// The server confirmed a subscription in the form of RESP2, although the connection speaks RESP3. The next connection uses
-    /// RESP2.
+    /// The server confirmed a subscription in the form of RESP2, although the connection speaks
+    /// RESP3. The next connection uses RESP2.
     ConfirmedWithArray,
     /// The server refused a command that has to succeed.
     Refused(Error),
@@ -30,7 +31,8 @@ pub(crate) enum ConnectionError {
 }
 
 impl ConnectionError {
-    /// Describes the reason for the user. `logged_in` says whether the server had accepted the login.
+    /// Describes the reason for the user. `logged_in` says whether the server had accepted the
+    /// login.
     pub(crate) fn describe(&self, server: &Server, logged_in: bool) -> Error {
         if let Self::Connect(error) | Self::Closed(Some(error)) = self
             && let Some(why) = transport::tls_error_text(error)

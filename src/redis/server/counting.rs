@@ -1,4 +1,5 @@
-//! Waiters count the members regularly, to notice a crash. One command makes these counts for all waiters of a connection.
+//! Waiters count the members regularly, to notice a crash. One command makes these counts for all
+//! waiters of a connection.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -9,8 +10,8 @@ use crate::protocol::{Audience, Mode, Name};
 use crate::redis::resp::hello::Product;
 use crate::redis::resp::{Answer, Commands, Expect, Owner, counted_writers};
 
-/// The least time between two count commands, in which more waiters can gather. Waiters that were counted together are due
-/// together again, so each is delayed only once.
+/// The least time between two count commands, in which more waiters can gather. Waiters that were
+/// counted together are due together again, so each is delayed only once.
 const SPACING: Duration = Duration::from_millis(10);
 
 /// One waiter's request for a count.
@@ -25,7 +26,8 @@ pub(crate) struct CountRequest {
 pub(crate) struct Counting {
     due: VecDeque<CountRequest>,
     sent: VecDeque<Vec<CountRequest>>,
-    /// The earliest time at which the connection may send its next command that counts members for its waiters.
+    /// The earliest time at which the connection may send its next command that counts members for
+    /// its waiters.
     next: Instant,
     commands: u64,
 }
@@ -44,8 +46,8 @@ impl Counting {
         (!self.due.is_empty()).then_some(self.next)
     }
 
-    /// Returns one command that counts the members of each lock for which a waiter has asked. `None` if none has asked, or if the
-    /// previous such command was too recent.
+    /// Returns one command that counts the members of each lock for which a waiter has asked.
+    /// `None` if none has asked, or if the previous such command was too recent.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<(Lane, Commands)> {
         if now < self.next {
             return None;
@@ -54,8 +56,9 @@ impl Counting {
         let mut bytes = 0;
         let fits = |count: &&CountRequest| {
             bytes += count.owner.names.channel().len();
-            // Keep the command within `WINDOW`, the limit for bytes in flight, because health checks have to wait until all of it
-            // is sent. The factor 2 is for readers, whose count names two channels.
+            // Keep the command within `WINDOW`, the limit for bytes in flight, because health
+            // checks have to wait until all of it is sent. The factor 2 is for readers, whose count
+            // names two channels.
             2 * bytes <= WINDOW
         };
         let number = self.due.iter().take_while(fits).count();
@@ -80,7 +83,8 @@ impl Counting {
         self.sent.pop_front().into_iter().flatten().map(|count| count.owner).collect()
     }
 
-    /// Divides the reply to the oldest command among its waiters. `None` if the reply has too many or too few numbers.
+    /// Divides the reply to the oldest command among its waiters. `None` if the reply has too many
+    /// or too few numbers.
     pub(super) fn divide(
         &mut self,
         numbers: &[u64],

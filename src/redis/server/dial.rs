@@ -5,7 +5,8 @@ use super::server::Server;
 use crate::base::error::Result;
 use crate::redis::transport::{Address, Stream};
 
-/// Begins to connect the streams of a [`RespStream`](super::RespStream): two if the server speaks only RESP2. Does not block.
+/// Begins to connect the streams of a [`RespStream`](super::RespStream): two if the server speaks
+/// only RESP2. Does not block.
 pub(crate) fn dial(server: &Server, address: &Address) -> Result<(Stream, Option<Stream>)> {
     let connect = || {
         Stream::connect(address, &server.access.options)

@@ -1,4 +1,5 @@
-//! Finds signs in `INFO` that the URL parameter `fixed_server=yes` is wrong, because the server can take part in a failover.
+//! Finds signs in `INFO` that the URL parameter `fixed_server=yes` is wrong, because the server can
+//! take part in a failover.
 
 use crate::base::first_time::FirstTime;
 use crate::redis::resp::field;
@@ -27,22 +28,23 @@ fn warn(evidence: &str) {
     );
 }
 
-/// Whether `INFO replication` lists a replica. A backup by `redis-cli --rdb` is listed too, but has no port.
+/// Whether `INFO replication` lists a replica. A backup by `redis-cli --rdb` is listed too, but has
+/// no port.
 pub(crate) fn has_replicas(info: &str) -> bool {
     let has_port = |line: &str| line.contains(",port=") && !line.contains(",port=0,");
     info.lines().any(|line| line.starts_with("slave") && has_port(line))
 }
 
-/// Whether `INFO all` shows that this process has been a replica. A second replication id alone does not: since Redis 7, a
-/// master that loads a file has one too.
+/// Whether `INFO all` shows that this process has been a replica. A second replication id alone
+/// does not: since Redis 7, a master that loads a file has one too.
 pub(crate) fn was_replica(info: &str) -> bool {
     let differs = |name, expected| field(info, name).is_some_and(|value| value != expected);
     differs("total_net_repl_input_bytes", "0")
         || differs("second_repl_offset", "-1") && !never_followed(info)
 }
 
-/// Whether the statistics of a server show that it has received nothing from a master, and no command that changes its role.
-/// `false` after `CONFIG RESETSTAT`, which could have erased both.
+/// Whether the statistics of a server show that it has received nothing from a master, and no
+/// command that changes its role. `false` after `CONFIG RESETSTAT`, which could have erased both.
 pub(super) fn never_followed(info: &str) -> bool {
     const COMMANDS: [&str; 6] = [
         "cluster|failover",
@@ -68,7 +70,8 @@ fn a_loaded_file_is_no_promotion() {
     let loaded = "second_repl_offset:1\r\ntotal_net_repl_input_bytes:0\r\ncmdstat_info:calls=1\r\n";
     assert!(!was_replica(loaded) && !was_replica("role:master\r\n"));
     assert!(was_replica(&format!("{loaded}cmdstat_replicaof:calls=1\r\n")));
-    // `second_repl_offset` is set after a promotion, and since Redis 7 also after loading a file. Redis 6 lacks
-    // `total_net_repl_input_bytes`, which would tell the two apart, so it has to count as a former replica.
+    // `second_repl_offset` is set after a promotion, and since Redis 7 also after loading a file.
+    // Redis 6 lacks `total_net_repl_input_bytes`, which would tell the two apart, so it has to
+    // count as a former replica.
     assert!(was_replica("second_repl_offset:1\r\ncmdstat_info:calls=1\r\n"));
 }

@@ -11,8 +11,8 @@ use crate::redis::transport::Transport;
 /// A connection with more unwritten bytes than this is closed: the server has stopped reading.
 const MAX_BACKLOG: usize = 8 * 1024 * 1024;
 
-/// The buffer size for the first read from the socket. The replies to one acquire almost always fit. If more has arrived, the
-/// parser reads the rest in larger pieces.
+/// The buffer size for the first read from the socket. The replies to one acquire almost always
+/// fit. If more has arrived, the parser reads the rest in larger pieces.
 const FIRST_READ: usize = 1024;
 
 /// A transport with its parser and its write buffer.
@@ -22,7 +22,8 @@ pub(super) struct Framed<T> {
     /// Received bytes that neither the parser nor [`take`](Self::take) has consumed yet.
     received: Vec<u8>,
     parser: Parser,
-    /// Whether the parser has no complete value in its own buffer. Only then can the next value begin in `received`.
+    /// Whether the parser has no complete value in its own buffer. Only then can the next value
+    /// begin in `received`.
     parser_is_dry: bool,
     /// How many bytes the parser has got so far.
     pub(super) parsed: u64,
@@ -40,8 +41,8 @@ impl<T: Transport> Framed<T> {
         }
     }
 
-    /// Writes as much as the socket takes. The outer error ends the connection. The inner error comes from an
-    /// established socket, which may still have replies to read.
+    /// Writes as much as the socket takes. The outer error ends the connection. The inner error
+    /// comes from an established socket, which may still have replies to read.
     pub(super) fn flush(&mut self) -> Result<io::Result<()>, ConnectionError> {
         if !self.transport.is_connected() {
             self.transport.finish_connect().map_err(ConnectionError::Connect)?;
@@ -87,9 +88,10 @@ impl<T: Transport> Framed<T> {
 
     /// Consumes the expected replies `text`, if they come next, without the slower parser.
     ///
-    /// The parser may have read only the beginning of a value, so that the received bytes begin with the rest of that value.
-    /// Those bytes cannot be mistaken for `text`: it contains the random id of a member, the server's number for the connection,
-    /// or line breaks, which none of the library's messages has.
+    /// The parser may have read only the beginning of a value, so that the received bytes begin
+    /// with the rest of that value. Those bytes cannot be mistaken for `text`: it contains the
+    /// random id of a member, the server's number for the connection, or line breaks, which none of
+    /// the library's messages has.
     pub(super) fn take(&mut self, text: &[u8]) -> Result<Match, ConnectionError> {
         if !self.parser_is_dry || !self.transport.is_connected() {
             return Ok(Match::Other);
@@ -106,7 +108,8 @@ impl<T: Transport> Framed<T> {
         }
     }
 
-    /// The next value, if it is complete. `early` says that the server has sent no valid reply before.
+    /// The next value, if it is complete. `early` says that the server has sent no valid reply
+    /// before.
     pub(super) fn next_value(&mut self, early: bool) -> Result<Option<Value>, ConnectionError> {
         if !self.transport.is_connected() {
             return Ok(None);
@@ -162,8 +165,8 @@ fn read(transport: &mut impl Transport, buffer: &mut [u8]) -> Result<usize, Empt
     }
 }
 
-/// What the parser reads. The end of the stream is reported to it as `WouldBlock`, and noted in `end`. Otherwise the parser would
-/// take an incomplete reply for an invalid one.
+/// What the parser reads. The end of the stream is reported to it as `WouldBlock`, and noted in
+/// `end`. Otherwise the parser would take an incomplete reply for an invalid one.
 struct ParserInput<'a, T> {
     received: &'a mut Vec<u8>,
     transport: &'a mut T,

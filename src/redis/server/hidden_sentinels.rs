@@ -1,6 +1,6 @@
-//! Notices sentinels that watch the server although the URL has only the server's own address. After they have promoted a
-//! replica, the old master still calls itself a master for some seconds. A proxy that checks for `role:master` then sends clients
-//! to both.
+//! Notices sentinels that watch the server although the URL has only the server's own address.
+//! After they have promoted a replica, the old master still calls itself a master for some seconds.
+//! A proxy that checks for `role:master` then sends clients to both.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,11 +11,12 @@ pub(crate) const DEMOTED_WITHIN: Duration = Duration::from_secs(25);
 /// What a client has learned from counting the subscribers of the sentinels' channel.
 #[derive(Debug, Default)]
 pub(crate) struct HiddenSentinels {
-    /// Whether the sentinels were counted for the warning in [`warn`](Self::warn). The client asks only once, even if the server
-    /// refuses.
+    /// Whether the sentinels were counted for the warning in [`warn`](Self::warn). The client asks
+    /// only once, even if the server refuses.
     is_warning_decided: AtomicBool,
-    /// Whether the client has found, with any of its claims, that sentinels watch the server. This stays set if it later counts
-    /// no sentinels, because each failover disconnects them for a moment.
+    /// Whether the client has found, with any of its claims, that sentinels watch the server. This
+    /// stays set if it later counts no sentinels, because each failover disconnects them for a
+    /// moment.
     are_seen: AtomicBool,
     /// Whether a claim has counted the sentinels since the latest pause.
     are_counted: AtomicBool,
@@ -26,9 +27,10 @@ impl HiddenSentinels {
         self.is_warning_decided.load(Ordering::Relaxed)
     }
 
-    /// Warns if sentinels watch the server although the URL does not name them. `sentinels` is their number, and only the first
-    /// call can warn. The warning is for locks that two clients could hold after a failover: those without a reservation, or with
-    /// too short a `reservation_time`.
+    /// Warns if sentinels watch the server although the URL does not name them. `sentinels` is
+    /// their number, and only the first call can warn. The warning is for locks that two clients
+    /// could hold after a failover: those without a reservation, or with too short a
+    /// `reservation_time`.
     pub(super) fn warn(&self, sentinels: u64) {
         if !self.is_warning_decided.swap(true, Ordering::Relaxed) && sentinels > 0 {
             log::warn!(
@@ -47,9 +49,10 @@ impl HiddenSentinels {
         !self.are_seen() && !self.are_counted.load(Ordering::Relaxed)
     }
 
-    /// Notes how many sentinels a claim has found connected to the server (`None` if it did not count), and warns the first time
-    /// that there are any. A count of zero during a pause proves nothing: the sentinels may have just promoted the server, which
-    /// closes their connections. So they are counted again after the pause.
+    /// Notes how many sentinels a claim has found connected to the server (`None` if it did not
+    /// count), and warns the first time that there are any. A count of zero during a pause proves
+    /// nothing: the sentinels may have just promoted the server, which closes their connections. So
+    /// they are counted again after the pause.
     pub(super) fn note_claim(&self, count: Option<u64>, is_in_pause: bool) {
         if let Some(sentinels @ 1..) = count
             && !self.are_seen.swap(true, Ordering::Relaxed)

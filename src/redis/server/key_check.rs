@@ -14,15 +14,17 @@ const BLIND_FOR: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct KeyCheckSupport {
     blind_until: Option<Instant>,
-    /// Whether each key needs its own command. At a URL for one node of a cluster, the keys of a lock are in different slots.
+    /// Whether each key needs its own command. At a URL for one node of a cluster, the keys of a
+    /// lock are in different slots.
     is_split: bool,
-    /// If each of the two keys is checked by its own command: the answer about the first key. It is kept until the second answer
-    /// comes, so that both can be reported as one.
+    /// If each of the two keys is checked by its own command: the answer about the first key. It is
+    /// kept until the second answer comes, so that both can be reported as one.
     first: Option<Result<KeyCheck, Box<Error>>>,
 }
 
 impl KeyCheckSupport {
-    /// Whether a key check is worth sending. It is not for a while after the server has forbidden one.
+    /// Whether a key check is worth sending. It is not for a while after the server has forbidden
+    /// one.
     pub(crate) fn is_allowed(&self, now: Instant) -> bool {
         self.blind_until.is_none_or(|until| until <= now)
     }
@@ -32,8 +34,8 @@ impl KeyCheckSupport {
         commands.check_keys(names, wants, self.is_split);
     }
 
-    /// Combines the answers to the commands of a key check into one, and learns from refusals. Other answers are returned
-    /// unchanged.
+    /// Combines the answers to the commands of a key check into one, and learns from refusals.
+    /// Other answers are returned unchanged.
     pub(super) fn read(
         &mut self,
         expect: Expect,
@@ -52,8 +54,8 @@ impl KeyCheckSupport {
             }
             let answer = refusal.to_string();
             log::debug!(answer = answer.as_str(); "this client cannot see reservations");
-            // Stop checking for a while, unless the refusal is only about this lock's keys. The keys of other locks on the
-            // connection may still be readable.
+            // Stop checking for a while, unless the refusal is only about this lock's keys. The
+            // keys of other locks on the connection may still be readable.
             if !matches!(refusal.reason, Reason::Forbidden(Lacks::Name) | Reason::Moved) {
                 self.blind_until = Some(now + BLIND_FOR);
             }

@@ -1,6 +1,6 @@
-//! The `UNSUBSCRIBE` commands ("leaves") that have no reply yet. Their channels are kept for two reasons: to tell a confirmation
-//! from the message by which a cluster node ends a subscription by itself, and to repeat a leave that the server refuses on a
-//! shared connection.
+//! The `UNSUBSCRIBE` commands ("leaves") that have no reply yet. Their channels are kept for two
+//! reasons: to tell a confirmation from the message by which a cluster node ends a subscription by
+//! itself, and to repeat a leave that the server refuses on a shared connection.
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,8 @@ pub(super) struct Leaves {
     oldest: LeaveProgress,
 }
 
-/// What the server has said so far to the oldest leave. In a cluster a leave has two replies, because a `PING` follows it.
+/// What the server has said so far to the oldest leave. In a cluster a leave has two replies,
+/// because a `PING` follows it.
 #[derive(Default)]
 enum LeaveProgress {
     #[default]
@@ -28,7 +29,8 @@ enum LeaveProgress {
 pub(super) enum LeaveReply {
     /// The reply is no refusal, or a refusal that repeating the leave would not mend.
     Other,
-    /// The server has refused the `UNSUBSCRIBE`. In a cluster a `PING` follows that command, and its reply is still to come.
+    /// The server has refused the `UNSUBSCRIBE`. In a cluster a `PING` follows that command, and
+    /// its reply is still to come.
     Incomplete,
     Refused {
         channels: Vec<String>,
@@ -55,8 +57,8 @@ impl Leaves {
         }
     }
 
-    /// Notes that the oldest unanswered `SUNSUBSCRIBE` has reached its goal: the cluster node no longer has any of the
-    /// subscriptions that it names.
+    /// Notes that the oldest unanswered `SUNSUBSCRIBE` has reached its goal: the cluster node no
+    /// longer has any of the subscriptions that it names.
     pub(super) fn note_left(&mut self) {
         if let LeaveProgress::Unanswered = self.oldest {
             self.oldest = LeaveProgress::Left;
@@ -70,7 +72,8 @@ impl Leaves {
         self.sent.front().is_some_and(|command| memchr::memmem::find(command, &word).is_some())
     }
 
-    /// Reads a reply to the oldest leave. Any server refuses a leave during a long script, and some do while they move its slot.
+    /// Reads a reply to the oldest leave. Any server refuses a leave during a long script, and some
+    /// do while they move its slot.
     pub(super) fn read(&mut self, expect: Expect, refusal: Option<&Refusal>) -> LeaveReply {
         let refusal = match (&self.oldest, refusal) {
             (LeaveProgress::Refused(refusal), _) => refusal.clone(),

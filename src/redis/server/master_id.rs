@@ -5,7 +5,8 @@ use super::claims::hex_field;
 use crate::base::error::Result;
 use crate::redis::resp::{Commands, field};
 
-/// Returns the replication id, or without one the run id. `None` unless the server says that it is a master.
+/// Returns the replication id, or without one the run id. `None` unless the server says that it is
+/// a master.
 pub(crate) fn ask_master_id(connection: &mut BlockingConnection) -> Result<Option<String>> {
     let mut commands = Commands::default();
     commands.question(&["INFO", "replication"]);

@@ -1,10 +1,12 @@
-//! Warns of a server that evicts keys. Reservations and periods have an expiry, so every policy but `noeviction` can delete them.
+//! Warns of a server that evicts keys. Reservations and periods have an expiry, so every policy but
+//! `noeviction` can delete them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::redis::resp::field;
 
-/// Whether a client has had the answer to `INFO memory`. The client asks only once, even if the server refuses.
+/// Whether a client has had the answer to `INFO memory`. The client asks only once, even if the
+/// server refuses.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryPolicy {
     is_known: AtomicBool,

@@ -1,12 +1,14 @@
-//! Talks to one server: connects, logs in, matches replies with commands, and checks that the server is fit for locks.
+//! Talks to one server: connects, logs in, matches replies with commands, and checks that the
+//! server is fit for locks.
 //!
-//! This folder may use `resp`, `transport`, `reservations` and the types of `protocol`. It receives the server as a value
-//! ([`Server`]); `routing`, above, finds it. The redis crate parses the replies, but its connection type is not used. That type
-//! delivers replies and published messages through separate queues, which loses the order between them. The waiters' queue relies
-//! on that order (`docs/internals/safety.md`, section 4).
+//! This folder may use `resp`, `transport`, `reservations` and the types of `protocol`. It receives
+//! the server as a value ([`Server`]); `routing`, above, finds it. The redis crate parses the
+//! replies, but its connection type is not used. That type delivers replies and published messages
+//! through separate queues, which loses the order between them. The waiters' queue relies on that
+//! order (`docs/internals/safety.md`, section 4).
 //!
-//! Start with [`RespStream`], which sends commands and reads one socket in stream order. Then read [`BlockingConnection`], a
-//! stream that only the calling thread uses.
+//! Start with [`RespStream`], which sends commands and reads one socket in stream order. Then read
+//! [`BlockingConnection`], a stream that only the calling thread uses.
 
 mod age;
 mod batch;

@@ -1,5 +1,5 @@
-//! Handles a server that refuses `CLIENT SETNAME`. A lock excludes others without a connection name, but other clients need the
-//! name to find a member's connection.
+//! Handles a server that refuses `CLIENT SETNAME`. A lock excludes others without a connection
+//! name, but other clients need the name to find a member's connection.
 
 use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
@@ -12,16 +12,18 @@ pub(super) enum Naming {
     Unnamed,
     /// The connection has had a name, and may still have it.
     Named,
-    /// The connection may still have the name of a member that has left: the server has forbidden a later command, which may have
-    /// been the one that removes the name.
+    /// The connection may still have the name of a member that has left: the server has forbidden a
+    /// later command, which may have been the one that removes the name.
     Kept,
-    /// The server has refused `CLIENT SETNAME` with this error text. If it also forbids the key check after the join, the user
-    /// has only an observer's rights, and the acquire fails. Otherwise the library only warns.
+    /// The server has refused `CLIENT SETNAME` with this error text. If it also forbids the key
+    /// check after the join, the user has only an observer's rights, and the acquire fails.
+    /// Otherwise the library only warns.
     Refused(String),
 }
 
 impl Naming {
-    /// Notes any reply, with its refusal if it is one. Fails if the connection must not hold a lock.
+    /// Notes any reply, with its refusal if it is one. Fails if the connection must not hold a
+    /// lock.
     pub(super) fn read(&mut self, expect: Expect, refusal: Option<&Refusal>) -> Result<()> {
         match (expect, refusal, &*self) {
             (Expect::Named, None, _) => *self = Self::Named,
@@ -29,7 +31,8 @@ impl Naming {
             (Expect::BestEffort, Some(refusal), Self::Named) if is_forbidden(refusal) => {
                 *self = Self::Kept
             }
-            // A user that may neither set a name nor check keys has the documented rules for observers, and must not lock.
+            // A user that may neither set a name nor check keys has the documented rules for
+            // observers, and must not lock.
             (Expect::KeysChecked(_), Some(refusal), Self::Refused(why))
                 if is_forbidden(refusal) =>
             {
@@ -44,8 +47,8 @@ impl Naming {
 
     fn refused(&mut self, refusal: &Refusal) -> Result<()> {
         match self {
-            // The connection may still have an earlier member's name. Waiters would take that member for silent, and so reap the
-            // new holder.
+            // The connection may still have an earlier member's name. Waiters would take that
+            // member for silent, and so reap the new holder.
             Self::Named | Self::Kept => {
                 let text = format!("the server does not rename the connection: {refusal}");
                 return Err(Error::new(Status::Disconnected, text));

@@ -29,8 +29,8 @@ impl Node {
         Some(Error::new(Status::Disconnected, text))
     }
 
-    /// Tells the router where a `MOVED` error says the slot is, so that the next connection goes there. Returns the text for the
-    /// user.
+    /// Tells the router where a `MOVED` error says the slot is, so that the next connection goes
+    /// there. Returns the text for the user.
     fn moved(&self, words: &str) -> String {
         let name = &self.name;
         if let Some((slot, location)) = self.read_moved(words) {

@@ -7,31 +7,32 @@ use super::framed::Framed;
 use crate::redis::resp::{Commands, Expect, Side};
 use crate::redis::transport::Transport;
 
-/// The second socket of a connection to a server that speaks only RESP2. There, a connection with subscriptions cannot send other
-/// commands.
+/// The second socket of a connection to a server that speaks only RESP2. There, a connection with
+/// subscriptions cannot send other commands.
 ///
-/// Commands on two sockets could overtake each other. So the sockets take turns: a *wave* of commands goes to one socket, and the
-/// next wave goes to the other once the first is answered. Each wave has the next commands of every [`Lane`]. So the server
-/// executes the commands of a lane in order, and all locks share the round trip that a change of the socket costs.
+/// Commands on two sockets could overtake each other. So the sockets take turns: a *wave* of
+/// commands goes to one socket, and the next wave goes to the other once the first is answered.
+/// Each wave has the next commands of every [`Lane`]. So the server executes the commands of a lane
+/// in order, and all locks share the round trip that a change of the socket costs.
 ///
-/// The order of what comes back is not kept: a message and an answer can overtake each other. The explorer of the protocol covers
-/// that case (`two_streams`).
+/// The order of what comes back is not kept: a message and an answer can overtake each other. The
+/// explorer of the protocol covers that case (`two_streams`).
 pub(super) struct CommandSocket<T> {
     pub(super) framed: Framed<T>,
-    /// The socket for `waves[0]`, the group of commands that is sent next or already awaits its replies. Later waves alternate
-    /// between the two sockets.
+    /// The socket for `waves[0]`, the group of commands that is sent next or already awaits its
+    /// replies. Later waves alternate between the two sockets.
     side: Side,
-    /// The commands, in groups ("waves") that go to the two sockets in turn. A wave is sent once the one before it is answered.
-    /// There is always at least one.
+    /// The commands, in groups ("waves") that go to the two sockets in turn. A wave is sent once
+    /// the one before it is answered. There is always at least one.
     waves: VecDeque<Wave>,
 }
 
 #[derive(Default)]
 struct Wave {
     unsent: VecDeque<Step>,
-    /// For each lane (a group of commands that keep their order), how many of its steps are in this wave. The lane's later
-    /// commands must not go into an earlier wave, or they would overtake these. A `PING` that ends a batch may be overtaken, and
-    /// is not counted.
+    /// For each lane (a group of commands that keep their order), how many of its steps are in this
+    /// wave. The lane's later commands must not go into an earlier wave, or they would overtake
+    /// these. A `PING` that ends a batch may be overtaken, and is not counted.
     lanes: HashMap<Lane, usize>,
 }
 
@@ -46,11 +47,13 @@ impl<T: Transport> CommandSocket<T> {
         Self { framed: Framed::new(transport), side: Side::Rest, waves: [Wave::default()].into() }
     }
 
-    /// Queues a batch of commands. It is split into steps, each for one of the two sockets. The sockets take turns in sending
-    /// (waves), and each step goes into the earliest wave of its socket in which it overtakes no earlier command of its `lane`.
+    /// Queues a batch of commands. It is split into steps, each for one of the two sockets. The
+    /// sockets take turns in sending (waves), and each step goes into the earliest wave of its
+    /// socket in which it overtakes no earlier command of its `lane`.
     pub(super) fn add(&mut self, lane: &Lane, mut label: Label, commands: &Commands) {
-        // The two sockets take turns, and a "wave" is the commands of one turn. Add nothing to the wave that is already sent
-        // while another one waits. Otherwise it might never be fully answered, and the next would never be sent.
+        // The two sockets take turns, and a "wave" is the commands of one turn. Add nothing to the
+        // wave that is already sent while another one waits. Otherwise it might never be fully
+        // answered, and the next would never be sent.
         let is_closed = self.waves.len() > 1 && self.waves[0].unsent.is_empty();
         let mut wave = self.last_wave_of(lane).unwrap_or(usize::from(is_closed));
         let steps = commands.steps();
@@ -61,9 +64,10 @@ impl<T: Transport> CommandSocket<T> {
             }
             wave += usize::from(self.side_of(wave) != side);
             self.waves.resize_with(self.waves.len().max(wave + 1), Wave::default);
-            // A lock's commands keep their order across the two sockets of RESP2, except that later ones may overtake a `PING` at
-            // the end of a batch. Otherwise the lock's pongs would have to wait for the reply to each such `PING`, and for the
-            // switch to the other socket.
+            // A lock's commands keep their order across the two sockets of RESP2, except that later
+            // ones may overtake a `PING` at the end of a batch. Otherwise the lock's pongs would
+            // have to wait for the reply to each such `PING`, and for the switch to the other
+            // socket.
             let is_closing_ping = number == last
                 && matches!(step.asked[..], [only] if only.expect == Expect::Alive || commands.checks > 0);
             if !is_closing_ping {
@@ -84,8 +88,9 @@ impl<T: Transport> CommandSocket<T> {
         self.waves.iter().rposition(|wave| wave.lanes.contains_key(lane))
     }
 
-    /// Removes and returns the next commands that may be sent. Commands for the other socket are held back until `is_answered`
-    /// says that all sent commands have their replies. Otherwise they could overtake those.
+    /// Removes and returns the next commands that may be sent. Commands for the other socket are
+    /// held back until `is_answered` says that all sent commands have their replies. Otherwise they
+    /// could overtake those.
     pub(super) fn next_step(&mut self, is_answered: bool) -> Option<Unsent> {
         loop {
             if let Some(step) = self.waves[0].unsent.pop_front() {
@@ -100,8 +105,8 @@ impl<T: Transport> CommandSocket<T> {
         }
     }
 
-    /// Drops the unsent batches of commands that `is_meant` selects in `lane`, unless one is partly sent. Returns how many bytes
-    /// they had counted towards the limit for unanswered commands.
+    /// Drops the unsent batches of commands that `is_meant` selects in `lane`, unless one is partly
+    /// sent. Returns how many bytes they had counted towards the limit for unanswered commands.
     pub(super) fn withdraw(&mut self, lane: &Lane, is_meant: impl Fn(&Label) -> bool) -> usize {
         let mut steps = self.waves.iter().flat_map(|wave| &wave.unsent);
         if !steps.find(|step| is_meant(&step.batch.label)).is_some_and(|step| step.is_first) {
@@ -128,7 +133,8 @@ impl<T: Transport> CommandSocket<T> {
         self.side
     }
 
-    /// Whether any commands are still unsent, for example because the other socket's replies have to come first.
+    /// Whether any commands are still unsent, for example because the other socket's replies have
+    /// to come first.
     pub(super) fn has_unsent(&self) -> bool {
         self.waves.iter().any(|wave| !wave.unsent.is_empty())
     }

@@ -1,11 +1,12 @@
-//! Makes sure that a server is the only master. After a failover, a host name or a load balancer may lead to another server,
-//! while the old one goes on as a replica. Subscriptions at a replica exclude nobody.
+//! Makes sure that a server is the only master. After a failover, a host name or a load balancer
+//! may lead to another server, while the old one goes on as a replica. Subscriptions at a replica
+//! exclude nobody.
 //!
-//! So the server is asked for its role before each command that can grant a lock or extend a holder's deadline. The question is
-//! sent together with the command.
+//! So the server is asked for its role before each command that can grant a lock or extend a
+//! holder's deadline. The question is sent together with the command.
 //!
-//! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a harmless write is sent too, which a
-//! replica refuses as `READONLY`.
+//! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a harmless
+//! write is sent too, which a replica refuses as `READONLY`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,8 +24,8 @@ use crate::redis::resp::{
     refusal, rule, text_of, writer,
 };
 
-/// The role is not asked for again within this time. A reply takes about as long to cross a network, so a new one would not be
-/// much fresher.
+/// The role is not asked for again within this time. A reply takes about as long to cross a
+/// network, so a new one would not be much fresher.
 const FRESH: Duration = Duration::from_micros(250);
 
 /// From this version on, every user may send `HELLO`.
@@ -32,29 +33,34 @@ const FREE_HELLO: [u32; 3] = [6, 2, 2];
 
 /// Asks for the server's role on one connection, and checks the answers.
 pub(super) struct RoleWatch {
-    /// Whether the server has to be a master. A connection that is not for locks may lead to any server.
+    /// Whether the server has to be a master. A connection that is not for locks may lead to any
+    /// server.
     is_on: bool,
     pub(super) only_observes: bool,
     is_sentinel: bool,
-    /// The command by which the server has shown its role at the login, if any. Later checks use the same one.
+    /// The command by which the server has shown its role at the login, if any. Later checks use
+    /// the same one.
     question: Option<RoleQuestion>,
-    /// Whether the server may refuse to tell its role. A write then has to show whether it is a replica.
+    /// Whether the server may refuse to tell its role. A write then has to show whether it is a
+    /// replica.
     may_refuse: bool,
-    /// The names of a recent lock on this connection. The write that tests for a replica needs a key that the user may use.
+    /// The names of a recent lock on this connection. The write that tests for a replica needs a
+    /// key that the user may use.
     names: Option<Arc<Names>>,
     asked: Instant,
     answered: Instant,
-    /// The bytes of the master's reply to `HELLO 3`, to recognise that reply without the parser. If the parser read it, the
-    /// parser would also consume the replies to the join that follows, and those would miss the fast comparison with their
-    /// expected bytes.
+    /// The bytes of the master's reply to `HELLO 3`, to recognise that reply without the parser. If
+    /// the parser read it, the parser would also consume the replies to the join that follows, and
+    /// those would miss the fast comparison with their expected bytes.
     expected: Option<Vec<u8>>,
-    /// The check that the server is not one of several masters of a cluster. `None` if sentinels or a cluster have named the
-    /// server, or with `cluster_node=pinned`.
+    /// The check that the server is not one of several masters of a cluster. `None` if sentinels or
+    /// a cluster have named the server, or with `cluster_node=pinned`.
     node: Option<NodeCheck>,
     sentinels: Sentinels,
 }
 
-/// How far the connection has come in asking whether sentinels that the URL does not name watch the server.
+/// How far the connection has come in asking whether sentinels that the URL does not name watch the
+/// server.
 enum Sentinels {
     Unasked,
     Due(Arc<HiddenSentinels>),
@@ -89,7 +95,8 @@ impl RoleWatch {
         self.node.as_ref().map_or(NodeQuestions::None, |node| node.questions(is_resp2))
     }
 
-    /// Makes the next check of the role also count the sentinels, unless the lock's reservation outlasts their failover.
+    /// Makes the next check of the role also count the sentinels, unless the lock's reservation
+    /// outlasts their failover.
     pub(super) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
         let access = &server.access;
         let outlasts = |time: Duration| {
@@ -116,7 +123,8 @@ impl RoleWatch {
         }
     }
 
-    /// Adds the checks that have to precede commands for a master. The role is not asked for again if that was done within `age`.
+    /// Adds the checks that have to precede commands for a master. The role is not asked for again
+    /// if that was done within `age`.
     pub(super) fn ask(
         &mut self,
         commands: &mut Commands,
@@ -165,8 +173,8 @@ impl RoleWatch {
                 let mut text = Vec::new();
                 self.expected = writer::reply(&mut text, reply).map(|()| text);
                 self.read_role(RoleQuestion::Hello3, reply)?;
-                // The login's `HELLO` was allowed because no user was logged in yet. An old server applies the user's ACL rules
-                // to each later `HELLO`, and so may refuse it.
+                // The login's `HELLO` was allowed because no user was logged in yet. An old server
+                // applies the user's ACL rules to each later `HELLO`, and so may refuse it.
                 self.may_refuse |= hello::version(reply).is_some_and(|its| its < FREE_HELLO);
                 Ok(())
             }
@@ -206,8 +214,8 @@ impl RoleWatch {
 
     /// Handles a reply without a role. Warns once in a process.
     fn note_refusal(&mut self, question: RoleQuestion, reply: &Value) {
-        // A RESP2 login asks for the role with `HELLO` and then with `ROLE`. A refusal of one does not matter if the other has
-        // been answered, or is still to come.
+        // A RESP2 login asks for the role with `HELLO` and then with `ROLE`. A refusal of one does
+        // not matter if the other has been answered, or is still to come.
         let has_other_way =
             self.question.map_or(question == RoleQuestion::Hello2, |its| its != question);
         if has_other_way {
@@ -215,12 +223,13 @@ impl RoleWatch {
         }
         self.may_refuse = true;
         let answer = match Refusal::of(reply) {
-            // The first `HELLO` is the login, which fails with an error of its own. Do not log the reply: it may repeat the
-            // password.
+            // The first `HELLO` is the login, which fails with an error of its own. Do not log the
+            // reply: it may repeat the password.
             Some(_) if question == RoleQuestion::Hello3 && self.question.is_none() => return,
             Some(refusal) if refusal.reason.is_final() => refusal.to_string(),
-            // Other errors, such as `BUSY`, need no warning. The server then also refuses the commands that follow the question
-            // about its role, so no lock is taken at a replica unnoticed.
+            // Other errors, such as `BUSY`, need no warning. The server then also refuses the
+            // commands that follow the question about its role, so no lock is taken at a replica
+            // unnoticed.
             Some(_) => return,
             None => "a reply without a role".to_owned(),
         };
@@ -237,8 +246,8 @@ fn is_read_only(reply: &Value) -> bool {
     Refusal::of(reply).is_some_and(|refusal| refusal.reason == Reason::ReadOnly)
 }
 
-/// The error for a server that is no master. Its status allows a retry: there will be another master, or the sentinels or the
-/// name service have not noticed the failover yet.
+/// The error for a server that is no master. Its status allows a retry: there will be another
+/// master, or the sentinels or the name service have not noticed the failover yet.
 fn not_the_master(role: &str, mode: Option<&str>) -> Error {
     let what = match role {
         "sentinel" => return failure::of_sentinel(Status::Server),

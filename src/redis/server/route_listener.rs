@@ -3,7 +3,8 @@
 use crate::base::error::Error;
 use crate::redis::transport::{Address, Location};
 
-/// The router's side of these reports. The methods are called with a connection's mutex locked, and must not block.
+/// The router's side of these reports. The methods are called with a connection's mutex locked, and
+/// must not block.
 pub(crate) trait RouteListener: Send + Sync {
     /// A connection has ended before its login.
     fn login_failed(&self, address: &Address, error: &Error);

@@ -6,21 +6,22 @@ use crate::redis::resp::{Commands, Expect, Reason, Refusal};
 /// What a connection knows of its server's script cache.
 #[derive(Default)]
 pub(super) struct ScriptCache {
-    /// The hashes of the scripts whose text this connection has sent, without those for which the server has since said
-    /// `NOSCRIPT`.
+    /// The hashes of the scripts whose text this connection has sent, without those for which the
+    /// server has since said `NOSCRIPT`.
     loaded: Vec<&'static str>,
-    /// Whether the server refuses `EVALSHA`. The ACL rules that early releases documented allow only `EVAL`.
+    /// Whether the server refuses `EVALSHA`. The ACL rules that early releases documented allow
+    /// only `EVAL`.
     is_forbidden: bool,
 }
 
 /// An `EVALSHA` whose reply has not come yet.
 pub(super) struct SentHash {
-    /// The position of the `EVALSHA` in its batch of commands, counted from the end. When this many of the batch's replies are
-    /// still missing, the next one is the reply to the `EVALSHA`.
+    /// The position of the `EVALSHA` in its batch of commands, counted from the end. When this many
+    /// of the batch's replies are still missing, the next one is the reply to the `EVALSHA`.
     pub(super) left: usize,
     script: &'static Script,
-    /// A copy of the command, to repeat it with the script's text. `None` for a claim: its hold sends the whole claim again,
-    /// including the `INFO` that has to follow the script.
+    /// A copy of the command, to repeat it with the script's text. `None` for a claim: its hold
+    /// sends the whole claim again, including the `INFO` that has to follow the script.
     pub(super) copy: Option<Commands>,
 }
 
@@ -37,8 +38,8 @@ impl SentHash {
 }
 
 impl ScriptCache {
-    /// Turns `EVALSHA` into `EVAL` for each script that this connection has not sent yet, or for all if the server forbids
-    /// `EVALSHA`.
+    /// Turns `EVALSHA` into `EVAL` for each script that this connection has not sent yet, or for
+    /// all if the server forbids `EVALSHA`.
     pub(super) fn prepare(&mut self, commands: &mut Commands) {
         for index in 0..commands.asked.len() {
             let Some(script) = commands.asked[index].hashed else { continue };
@@ -52,7 +53,8 @@ impl ScriptCache {
         }
     }
 
-    /// Learns from the refusal of an `EVALSHA`. Returns whether the script has not run because the server needs its text.
+    /// Learns from the refusal of an `EVALSHA`. Returns whether the script has not run because the
+    /// server needs its text.
     pub(super) fn needs_text(&mut self, sent: &SentHash, refusal: &Refusal) -> bool {
         if refusal.reason == Reason::UnknownScript {
             self.loaded.retain(|hash| *hash != sent.script.hash());

@@ -1,9 +1,11 @@
-//! Decides what a shared connection sends next. Its locks can produce commands faster than the network carries them, which would
-//! delay the pongs and health checks that keep holds alive. So only a limited number of bytes (the *window*) is in flight, and
-//! the other commands wait here. Pongs and health checks never wait here.
+//! Decides what a shared connection sends next. Its locks can produce commands faster than the
+//! network carries them, which would delay the pongs and health checks that keep holds alive. So
+//! only a limited number of bytes (the *window*) is in flight, and the other commands wait here.
+//! Pongs and health checks never wait here.
 //!
-//! The commands of one lock keep their order, so to the protocol this queue looks like a slow network. The queue cannot grow
-//! without limit: each running acquire waits for its replies, and one that gives up withdraws its join.
+//! The commands of one lock keep their order, so to the protocol this queue looks like a slow
+//! network. The queue cannot grow without limit: each running acquire waits for its replies, and
+//! one that gives up withdraws its join.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,23 +13,26 @@ use super::batch::{Label, Lane, Priority, Unsent};
 
 /// How many bytes are in flight before further commands wait: about 250 joins.
 pub(super) const WINDOW: usize = 128 * 1024;
-/// The queue usually sends the most urgent lane (a group of commands that keep their order) next. Once in this many times it
-/// sends the lane that has waited longest instead. Otherwise urgent commands could hold the others back for ever.
+/// The queue usually sends the most urgent lane (a group of commands that keep their order) next.
+/// Once in this many times it sends the lane that has waited longest instead. Otherwise urgent
+/// commands could hold the others back for ever.
 const OLDEST_EVERY: u64 = 4;
 
-/// The place in the send queue of a *lane*: a group of commands that must keep their order, such as those of one lock. Lanes are
-/// sorted by the highest priority among their commands, and then by arrival. So no lane overtakes an earlier one with the same or
-/// a higher priority.
+/// The place in the send queue of a *lane*: a group of commands that must keep their order, such as
+/// those of one lock. Lanes are sorted by the highest priority among their commands, and then by
+/// arrival. So no lane overtakes an earlier one with the same or a higher priority.
 type LanePosition = (Priority, u64);
 
-/// The commands that are not sent yet, because too many bytes (`WINDOW`) of earlier ones still have no reply.
+/// The commands that are not sent yet, because too many bytes (`WINDOW`) of earlier ones still have
+/// no reply.
 #[derive(Default)]
 pub(super) struct SendQueue {
     lanes: HashMap<Lane, (LanePosition, Vec<Unsent>)>,
     order: BTreeMap<LanePosition, Lane>,
     arrivals: u64,
     turns: u64,
-    /// How many bytes of commands were sent and have no reply yet. Further commands wait while this is at its limit.
+    /// How many bytes of commands were sent and have no reply yet. Further commands wait while this
+    /// is at its limit.
     in_flight: usize,
 }
 
@@ -60,7 +65,8 @@ impl SendQueue {
         self.order.insert(*place, lane);
     }
 
-    /// Returns the lane whose turn it is, if the window has room. The caller has to [`remove`](Self::remove) it.
+    /// Returns the lane whose turn it is, if the window has room. The caller has to
+    /// [`remove`](Self::remove) it.
     pub(super) fn next_turn(&mut self) -> Option<Lane> {
         if self.is_empty() || self.in_flight >= WINDOW {
             return None;

@@ -33,7 +33,8 @@ pub(crate) struct Access {
     pub(crate) router: Option<Arc<dyn RouteListener>>,
     /// Whether a server has had no replication id, so that claims also ask for its run id.
     pub(crate) needs_run_id: Arc<AtomicBool>,
-    /// Whether the URL has `fixed_server=yes`: only one process answers at its address, and never as a replica.
+    /// Whether the URL has `fixed_server=yes`: only one process answers at its address, and never
+    /// as a replica.
     pub(crate) is_fixed: bool,
     pub(crate) fixed_server: Arc<FixedServer>,
     /// Whether the URL has `sharding_proxy=yes`.
@@ -43,19 +44,22 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// How many of two facts the client's logins have found out: that the server needs RESP2, and that it is a cluster node. A
-    /// login that finds out one of them fails, so a caller tries again if this number has risen.
+    /// How many of two facts the client's logins have found out: that the server needs RESP2, and
+    /// that it is a cluster node. A login that finds out one of them fails, so a caller tries again
+    /// if this number has risen.
     pub(crate) fn learned(&self) -> u8 {
         u8::from(self.version.is_resp2()) + u8::from(self.cluster_node.is_found())
     }
 
-    /// Calls `attempt`. Calls it again if it has failed and found out something new about the server.
+    /// Calls `attempt`. Calls it again if it has failed and found out something new about the
+    /// server.
     pub(crate) fn retry_if_learned<T>(&self, attempt: impl Fn() -> Result<T>) -> Result<T> {
         loop {
             let before = self.learned();
             match attempt() {
-                // These errors have used up the caller's time, so do not retry. Even if the client has learned something about
-                // the server meanwhile, another connection has found that out, and not this attempt.
+                // These errors have used up the caller's time, so do not retry. Even if the client
+                // has learned something about the server meanwhile, another connection has found
+                // that out, and not this attempt.
                 Err(error) if matches!(error.status(), Status::Unclear | Status::Timeout) => {
                     return Err(error);
                 }
@@ -81,7 +85,8 @@ pub(crate) enum Kind {
     Named,
     /// Sentinels have named the server as the master with this name.
     Master(String),
-    /// A cluster has named the server as the master of some slots. The numbers are slots that it is likely to keep.
+    /// A cluster has named the server as the master of some slots. The numbers are slots that it is
+    /// likely to keep.
     Node(Vec<u16>),
 }
 
@@ -101,10 +106,11 @@ impl Server {
         &self.access.version
     }
 
-    /// How the URL leads to the server: "sentinel", or the server's address. This text goes into the name of the key that says
-    /// since when the server is the master. After a failover, one address can reach the new master later than another, so a
-    /// common key would end the pause too early for its clients. `None` for a cluster node or a memory server, where all clients
-    /// use one key.
+    /// How the URL leads to the server: "sentinel", or the server's address. This text goes into
+    /// the name of the key that says since when the server is the master. After a failover, one
+    /// address can reach the new master later than another, so a common key would end the pause too
+    /// early for its clients. `None` for a cluster node or a memory server, where all clients use
+    /// one key.
     pub(crate) fn way(&self) -> Option<String> {
         match (&self.kind, &self.location) {
             (Kind::Node(..), _) | (_, Location::Local(_)) => None,
@@ -114,7 +120,8 @@ impl Server {
         }
     }
 
-    /// Whether every connection to the server has to check that it is a master, because sentinels have named it as one.
+    /// Whether every connection to the server has to check that it is a master, because sentinels
+    /// have named it as one.
     pub(super) fn has_to_be_master(&self) -> bool {
         matches!(self.kind, Kind::Master(_))
     }
@@ -147,9 +154,10 @@ impl Server {
         !self.was_found() && !matches!(self.location, Location::Local(_))
     }
 
-    /// Whether reservations are made to last longer if the server turns out to be watched by sentinels that the URL does not
-    /// name. After a failover by such sentinels, the old master goes on as a master for a while, and reservations have to cover
-    /// that time. A `reservation_time` in the URL turns this off.
+    /// Whether reservations are made to last longer if the server turns out to be watched by
+    /// sentinels that the URL does not name. After a failover by such sentinels, the old master
+    /// goes on as a master for a while, and reservations have to cover that time. A
+    /// `reservation_time` in the URL turns this off.
     pub(super) fn extends_reservations(&self) -> bool {
         self.may_hide_sentinels() && self.access.reservation_time.is_zero()
     }
@@ -169,15 +177,16 @@ impl Server {
         }
     }
 
-    /// The error for a connection that was not established in time. A Redis server without TLS does not answer a TLS
-    /// handshake.
+    /// The error for a connection that was not established in time. A Redis server without TLS does
+    /// not answer a TLS handshake.
     pub(crate) fn too_slow(&self) -> Error {
         let has_tls = self.access.options.tls.is_some();
         let hint = if has_tls { "; perhaps it does not speak TLS there" } else { "" };
         Error::new(Status::Unresponsive, format!("cannot connect to {self} in time{hint}"))
     }
 
-    /// Completes the error that the URL has no password. A URL with sentinels has two logins, and may have the other password.
+    /// Completes the error that the URL has no password. A URL with sentinels has two logins, and
+    /// may have the other password.
     pub(super) fn whose_password(&self) -> &'static str {
         match self.kind {
             Kind::Master(_) => " for the master",

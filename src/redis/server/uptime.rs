@@ -1,5 +1,5 @@
-//! Reads a server's uptime, and whether it has ever been a replica. Claims and `portalock doctor` share this code, so that the
-//! doctor predicts the same pause that a claim would meet.
+//! Reads a server's uptime, and whether it has ever been a replica. Claims and `portalock doctor`
+//! share this code, so that the doctor predicts the same pause that a claim would meet.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ pub(super) fn info_command(term: &MasterTerm) -> &'static [&'static str] {
 pub(super) fn read_info(term: &mut MasterTerm, info: &str) {
     let seconds = field(info, "uptime_in_seconds").and_then(|text| text.parse::<u32>().ok());
     let replies = term.age_replies();
-    // The server subtracts two times in whole seconds, so its uptime can be almost a second too high.
+    // The server subtracts two times in whole seconds, so its uptime can be almost a second too
+    // high.
     replies.uptime = Duration::from_secs(seconds.unwrap_or(0).saturating_sub(1).into());
     replies.never_followed = never_followed(info);
 }

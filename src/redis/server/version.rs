@@ -18,8 +18,8 @@ impl RespVersion {
         Self { resp2: AtomicBool::new(true), ..Self::default() }
     }
 
-    /// Whether each connection needs two sockets. With RESP2, a connection with subscriptions cannot send other
-    /// commands.
+    /// Whether each connection needs two sockets. With RESP2, a connection with subscriptions
+    /// cannot send other commands.
     pub(crate) fn is_resp2(&self) -> bool {
         self.resp2.load(Ordering::Acquire)
     }

@@ -1,5 +1,5 @@
-//! Warns of replies that weaken locks without making an acquire fail. Most warnings come once in a process, because every lock
-//! would repeat them.
+//! Warns of replies that weaken locks without making an acquire fail. Most warnings come once in a
+//! process, because every lock would repeat them.
 
 use redis::Value;
 
@@ -33,7 +33,8 @@ pub(super) fn warn_if_untested(hello: &Value) {
     }
 }
 
-/// Warns that the server has refused changed credentials. The server's words are left out, because they may repeat the password.
+/// Warns that the server has refused changed credentials. The server's words are left out, because
+/// they may repeat the password.
 pub(super) fn warn_of_refused_login(status: Status) {
     log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
 }

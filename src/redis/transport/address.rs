@@ -29,7 +29,8 @@ pub enum Address {
     Tcp {
         /// The address to connect to.
         at: SocketAddr,
-        /// The host as it was named. The server's certificate has to be valid for it. Empty if no host was named.
+        /// The host as it was named. The server's certificate has to be valid for it. Empty if no
+        /// host was named.
         host: Arc<str>,
     },
     /// The path of a Unix socket.
@@ -47,7 +48,8 @@ impl Address {
         }
     }
 
-    /// Whether both lead to the same server: they are the same address, or have the same host name and port.
+    /// Whether both lead to the same server: they are the same address, or have the same host name
+    /// and port.
     pub(crate) fn meets(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Tcp { at: here, host }, Self::Tcp { at: there, host: other }) => {
@@ -90,8 +92,8 @@ impl Found<Address> {
 }
 
 impl Location {
-    /// All addresses of this location. Can block if [`needs_lookup`](Self::needs_lookup) is true. Fails if the host is
-    /// unknown or has no address.
+    /// All addresses of this location. Can block if [`needs_lookup`](Self::needs_lookup) is true.
+    /// Fails if the host is unknown or has no address.
     pub(crate) fn addresses(&self) -> Result<Vec<Address>> {
         let (sender, found) = Oneshot::with_sender();
         self.look_up(|found| sender.send(found));
@@ -100,7 +102,8 @@ impl Location {
         found.wait().ok_or_else(abandoned)?.map(|found| found.addresses)
     }
 
-    /// Like [`addresses`](Self::addresses), but passes the result to `then` instead of blocking. `then` must not block either.
+    /// Like [`addresses`](Self::addresses), but passes the result to `then` instead of blocking.
+    /// `then` must not block either.
     pub(crate) fn look_up(&self, then: impl FnOnce(Result<Found<Address>>) + Send + 'static) {
         let literal = self.literal();
         let (Self::Tcp(name, port), None) = (self, &literal) else {
@@ -145,8 +148,8 @@ impl Location {
         self.host() == Some(name)
     }
 
-    /// Whether this address belongs to this location: the ports are the same, and so are the host names or IP
-    /// addresses.
+    /// Whether this address belongs to this location: the ports are the same, and so are the host
+    /// names or IP addresses.
     pub(crate) fn is_reached_by(&self, address: &Address) -> bool {
         let (Self::Tcp(host, port), Address::Tcp { at, host: named }) = (self, address) else {
             return false;

@@ -8,7 +8,8 @@ use super::socket::OwnSocket;
 
 /// A server in this process.
 pub trait LocalServer: fmt::Debug + fmt::Display + Send + Sync {
-    /// Connects a client. The client sends through the session, and reads the replies from the socket.
+    /// Connects a client. The client sends through the session, and reads the replies from the
+    /// socket.
     fn connect(&self) -> io::Result<(Box<dyn LocalSession>, OwnSocket)>;
 }
 
@@ -16,7 +17,8 @@ pub trait LocalServer: fmt::Debug + fmt::Display + Send + Sync {
 pub trait LocalSession: Send + Sync {
     /// Takes bytes and returns how many it took.
     fn send(&self, bytes: &[u8]) -> io::Result<usize>;
-    /// Tells the server that the client has read, so that the socket may have room for more replies.
+    /// Tells the server that the client has read, so that the socket may have room for more
+    /// replies.
     fn has_read(&self);
 }
 

@@ -1,10 +1,12 @@
-//! Moves bytes to a server and back: over TCP or a Unix socket, with or without TLS, or within this process.
+//! Moves bytes to a server and back: over TCP or a Unix socket, with or without TLS, or within this
+//! process.
 //!
-//! This folder knows nothing of Redis. It may use only `base`: errors, options, and the list of sockets that a forked
-//! child closes. Nothing here blocks, except look-ups of host names, reading files, and the functions of `poll`.
+//! This folder knows nothing of Redis. It may use only `base`: errors, options, and the list of
+//! sockets that a forked child closes. Nothing here blocks, except look-ups of host names, reading
+//! files, and the functions of `poll`.
 //!
-//! Start with [`Transport`], the trait that `server` reads and writes. Then read [`Stream`], which implements it in
-//! production, and [`Address`], to which a stream connects.
+//! Start with [`Transport`], the trait that `server` reads and writes. Then read [`Stream`], which
+//! implements it in production, and [`Address`], to which a stream connects.
 
 mod address;
 mod local;
@@ -48,12 +50,13 @@ pub trait Transport {
     fn is_connected(&self) -> bool;
     /// Checks whether the connection is established now. Fails if it cannot be.
     fn finish_connect(&mut self) -> io::Result<()>;
-    /// Whether the transport has to write before it can continue. Bytes that [`send`](Self::send) did not take do not
-    /// count.
+    /// Whether the transport has to write before it can continue. Bytes that [`send`](Self::send)
+    /// did not take do not count.
     fn wants_write(&self) -> bool {
         !self.is_connected()
     }
-    /// How many steps of connecting are done. The number rises with each sign of life from the server.
+    /// How many steps of connecting are done. The number rises with each sign of life from the
+    /// server.
     fn steps(&self) -> u32 {
         self.is_connected().into()
     }

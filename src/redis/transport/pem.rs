@@ -1,5 +1,5 @@
-//! Reads certificates and keys from PEM files. The messages of the PEM reader are not used, because they can contain
-//! parts of a file.
+//! Reads certificates and keys from PEM files. The messages of the PEM reader are not used, because
+//! they can contain parts of a file.
 
 use std::fmt;
 use std::fs::File;
@@ -33,8 +33,8 @@ pub(super) fn identity(certificate: &Path, key: &Path) -> Result<CertifiedKey> {
         );
         unreadable("private key", key, &why)
     })?;
-    // Check that the certificate contains the key's public part. The check in rustls cannot parse certificates of version 1,
-    // which servers accept.
+    // Check that the certificate contains the key's public part. The check in rustls cannot parse
+    // certificates of version 1, which servers accept.
     if signer.public_key().is_some_and(|public| !contains(&chain[0], &public)) {
         let (certificate, key) = (certificate.display(), key.display());
         let text =
@@ -86,7 +86,8 @@ fn items<T: PemObject>(what: &str, path: &Path) -> Result<Vec<T>> {
     Err(unreadable(what, path, &why))
 }
 
-/// Reads a PEM file, and removes stray bytes and white space that would make the PEM reader skip a section.
+/// Reads a PEM file, and removes stray bytes and white space that would make the PEM reader skip a
+/// section.
 fn text_of(what: &str, path: &Path) -> Result<String> {
     let mut bytes = Vec::new();
     let read =
@@ -94,7 +95,8 @@ fn text_of(what: &str, path: &Path) -> Result<String> {
     if read.map_err(|error| unreadable(what, path, &error))? == MAX_BYTES {
         return Err(unreadable(what, path, &"the file is too large"));
     }
-    // PEM is ASCII. This removes byte-order marks, also between joined files, and the zeros of UTF-16.
+    // PEM is ASCII. This removes byte-order marks, also between joined files, and the zeros of
+    // UTF-16.
     bytes.retain(|byte| matches!(byte, 1..=127));
     let text = String::from_utf8_lossy(&bytes).replace("----------BEGIN", "-----\n-----BEGIN");
     Ok(text.split(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect())

@@ -32,17 +32,17 @@ impl Sockets {
         self.first.clone()
     }
 
-    /// Returns the connection's sockets, each with its value from the array. Only RESP2 has a second socket. Without one, the
-    /// second value is dropped.
+    /// Returns the connection's sockets, each with its value from the array. Only RESP2 has a
+    /// second socket. Without one, the second value is dropped.
     pub(crate) fn with<T>(&self, [first, second]: [T; 2]) -> impl Iterator<Item = (&Socket, T)> {
         let second = self.second.as_deref().map(|socket| (&**socket, second));
         std::iter::once((&**self.first, first)).chain(second)
     }
 }
 
-/// Waits until one of the connection's sockets is ready, until `other` can be read, or until the time is over. The
-/// sockets are ready for reading, or for writing where `write` says so. `None` waits without a limit. Can return early.
-/// Returns whether `other` can be read.
+/// Waits until one of the connection's sockets is ready, until `other` can be read, or until the
+/// time is over. The sockets are ready for reading, or for writing where `write` says so. `None`
+/// waits without a limit. Can return early. Returns whether `other` can be read.
 pub(crate) fn await_any(
     sockets: &Sockets,
     write: [bool; 2],
@@ -57,7 +57,8 @@ pub(crate) fn await_any(
     other.is_some() && !entries[0].revents().is_empty()
 }
 
-/// Waits until a descriptor can be read, or until the time is over. `None` waits without a limit. Can return early.
+/// Waits until a descriptor can be read, or until the time is over. `None` waits without a limit.
+/// Can return early.
 pub(crate) fn await_descriptor(descriptor: impl AsFd, span: Option<Duration>) {
     poll(&mut [PollFd::new(&descriptor, PollFlags::IN)], span);
 }

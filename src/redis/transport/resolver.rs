@@ -1,6 +1,7 @@
-//! Looks up host names with the system's resolver, for all threads of the process. A look-up cannot be cancelled, and takes
-//! seconds if one packet is lost. So callers that want the same name share one look-up, and a slow look-up is repeated on another
-//! thread. No answer is kept for later callers: the name may lead to another server by then.
+//! Looks up host names with the system's resolver, for all threads of the process. A look-up cannot
+//! be cancelled, and takes seconds if one packet is lost. So callers that want the same name share
+//! one look-up, and a slow look-up is repeated on another thread. No answer is kept for later
+//! callers: the name may lead to another server by then.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -16,8 +17,8 @@ use crate::base::threads::{spawn_finder, spawn_joinable};
 
 /// A look-up without an answer is repeated after this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
-/// The most look-ups of one name at a time. By default glibc waits 10 s for a silent name server, and one look-up starts each
-/// second.
+/// The most look-ups of one name at a time. By default glibc waits 10 s for a silent name server,
+/// and one look-up starts each second.
 const AT_ONCE: usize = 10;
 /// For how long after the beginning of a look-up its answer counts as up to date.
 const FRESH: Duration = Duration::from_secs(2);
@@ -38,7 +39,8 @@ impl<A: Clone + PartialEq> Found<A> {
         now < self.asked + FRESH
     }
 
-    /// Replaces this answer with `other`, unless that is older. Returns `true` if an address is gone.
+    /// Replaces this answer with `other`, unless that is older. Returns `true` if an address is
+    /// gone.
     pub(crate) fn update(&mut self, other: &Self) -> bool {
         if other.asked < self.asked {
             return false;
@@ -80,8 +82,9 @@ impl Lookups {
     }
 }
 
-/// The thread of a name's latest look-up. Forks wait for the end of the thread, and not only for its answer, because glibc locks a
-/// mutex of the resolver once more when the thread exits. Earlier look-ups are too slow for a fork to wait for them.
+/// The thread of a name's latest look-up. Forks wait for the end of the thread, and not only for
+/// its answer, because glibc locks a mutex of the resolver once more when the thread exits. Earlier
+/// look-ups are too slow for a fork to wait for them.
 struct LookupThread {
     thread: JoinHandle<()>,
     running: RunningLookup,
@@ -94,7 +97,8 @@ impl LookupThread {
     }
 }
 
-/// Looks up a host name, and passes its addresses to `then`, which must not block. The addresses have the port 0.
+/// Looks up a host name, and passes its addresses to `then`, which must not block. The addresses
+/// have the port 0.
 pub(super) fn resolve(name: &str, then: impl FnOnce(Result<Found<SocketAddr>>) + Send + 'static) {
     let host = match Host::named(name) {
         Ok(host) => host,
@@ -148,7 +152,8 @@ impl Host {
         }
     }
 
-    /// Starts a look-up on a new thread. If no thread can start, this call does the whole look-up, and returns `None`.
+    /// Starts a look-up on a new thread. If no thread can start, this call does the whole look-up,
+    /// and returns `None`.
     fn start_lookup(self: &Arc<Self>, number: u64) -> Option<LookupThread> {
         let running = RunningLookup::begin();
         let host = self.clone();

@@ -10,15 +10,17 @@ use socket2::{Domain, Socket, Type};
 use crate::base::descriptors::above_standard_streams;
 use crate::base::fork::{Generation, sockets, sockets_with_room};
 
-/// A socket of this process. A forked child closes its copy through the list of [`sockets`]. Dropping this value in the child
-/// does nothing, because the descriptor's number may belong to another file by then.
+/// A socket of this process. A forked child closes its copy through the list of [`sockets`].
+/// Dropping this value in the child does nothing, because the descriptor's number may belong to
+/// another file by then.
 pub struct OwnSocket {
     socket: ManuallyDrop<Socket>,
     generation: Generation,
 }
 
 impl OwnSocket {
-    /// Opens a socket and adds it to the list. The list stays locked in between, so that no fork can miss the socket.
+    /// Opens a socket and adds it to the list. The list stays locked in between, so that no fork
+    /// can miss the socket.
     pub(super) fn open(domain: Domain) -> io::Result<Self> {
         let mut sockets = sockets_with_room();
         let socket = Socket::new(domain, Type::STREAM, None).and_then(above_standard_streams)?;

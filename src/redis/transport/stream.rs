@@ -16,9 +16,9 @@ use super::tls::{Tls, TlsSession};
 use super::validity::Validity;
 use crate::base::options::KEEPALIVES;
 
-/// Limits how long a connection is idle before TCP sends keepalive probes: at most half of this time, unless the user has set a
-/// keepalive time. Firewalls and NAT devices forget connections that are idle for too long, and health checks may be too rare to
-/// prevent that.
+/// Limits how long a connection is idle before TCP sends keepalive probes: at most half of this
+/// time, unless the user has set a keepalive time. Firewalls and NAT devices forget connections
+/// that are idle for too long, and health checks may be too rare to prevent that.
 const LONGEST_PROBED: Duration = Duration::from_secs(600);
 
 /// How to connect to a server.
@@ -26,7 +26,8 @@ const LONGEST_PROBED: Duration = Duration::from_secs(600);
 pub(crate) struct StreamOptions {
     /// The TLS configuration, if the connection uses TLS.
     pub(crate) tls: Option<Tls>,
-    /// The time without an answer after which the system closes the connection, if the user has set it.
+    /// The time without an answer after which the system closes the connection, if the user has set
+    /// it.
     pub(crate) keepalive: Option<Duration>,
 }
 
@@ -112,9 +113,9 @@ impl Stream {
         })
     }
 
-    /// Makes the system close the connection if the peer acknowledges nothing for about this time. Health checks
-    /// usually find a dead peer earlier, but not every connection has them. A time that the user has set takes
-    /// precedence.
+    /// Makes the system close the connection if the peer acknowledges nothing for about this time.
+    /// Health checks usually find a dead peer earlier, but not every connection has them. A time
+    /// that the user has set takes precedence.
     pub(crate) fn tune(&self, patience: Duration) {
         let Some(keepalive) = &self.keepalive else {
             return;

@@ -40,7 +40,8 @@ impl Tls {
         self.loaded().files.is_some()
     }
 
-    /// Reads the files again if they have changed. Blocks. After a failure, their old contents stay in use.
+    /// Reads the files again if they have changed. Blocks. After a failure, their old contents stay
+    /// in use.
     pub(crate) fn reload(&self) -> Result<()> {
         if let Some(options) = self.loaded().files.as_ref().and_then(TlsFiles::changed) {
             let loaded = Arc::new(Loaded::read(options)?);
@@ -88,7 +89,8 @@ struct Loaded {
 
 impl Loaded {
     fn read(options: &TlsOptions) -> Result<Self> {
-        // Note the state of the files before reading them. Otherwise a change during the reading would never be noticed.
+        // Note the state of the files before reading them. Otherwise a change during the reading
+        // would never be noticed.
         let files = TlsFiles::of(options);
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider.clone())
@@ -160,8 +162,9 @@ fn roots(ca_file: Option<&Path>) -> Result<(RootCertStore, Vec<CertificateDer<'s
     Ok((roots, found))
 }
 
-/// When a certificate expires. `None` if it never does. To avoid a parser for certificates, this asks the verifier whether the
-/// certificate is valid in the year 9999. The verifier checks the date first, and its error contains the expiry.
+/// When a certificate expires. `None` if it never does. To avoid a parser for certificates, this
+/// asks the verifier whether the certificate is valid in the year 9999. The verifier checks the
+/// date first, and its error contains the expiry.
 fn end_of(certificate: &CertificateDer<'static>) -> Option<Duration> {
     const LATE: Duration = Duration::from_secs(253_402_300_799); // The last second of the year 9999.
     let mut roots = RootCertStore::empty();
@@ -198,9 +201,9 @@ impl TlsSession {
         self.connection.is_handshaking()
     }
 
-    /// How long the certificate chain stays valid. `None` before the server has sent it. A binary search finds the latest time at
-    /// which the verifier still accepts the chain. That covers all certificates of the chain, and needs no parser for their
-    /// dates.
+    /// How long the certificate chain stays valid. `None` before the server has sent it. A binary
+    /// search finds the latest time at which the verifier still accepts the chain. That covers all
+    /// certificates of the chain, and needs no parser for their dates.
     pub(super) fn validity(&self) -> Option<Validity> {
         let Some(verifier) = &self.verifier else {
             return Some(Validity::Unverified);
@@ -236,7 +239,8 @@ impl TlsSession {
         self.push(socket).map(drop)
     }
 
-    /// Takes some bytes and writes as many as the socket takes. [`push`](Self::push) writes the rest.
+    /// Takes some bytes and writes as many as the socket takes. [`push`](Self::push) writes the
+    /// rest.
     pub(super) fn send(
         &mut self,
         socket: &mut (impl Read + Write),
@@ -250,7 +254,8 @@ impl TlsSession {
         }
     }
 
-    /// Reads decrypted bytes. If it returns fewer than the buffer takes, the socket can still have more.
+    /// Reads decrypted bytes. If it returns fewer than the buffer takes, the socket can still have
+    /// more.
     pub(super) fn receive(
         &mut self,
         socket: &mut (impl Read + Write),
@@ -258,7 +263,8 @@ impl TlsSession {
     ) -> io::Result<usize> {
         loop {
             match self.connection.reader().read(buffer) {
-                // RESP replies carry their length. So an end without `close_notify` cannot cut one off unnoticed.
+                // RESP replies carry their length. So an end without `close_notify` cannot cut one
+                // off unnoticed.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 done => return done,

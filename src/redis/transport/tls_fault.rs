@@ -25,7 +25,8 @@ fn reason(alert: AlertDescription) -> &'static str {
     use AlertDescription::*;
     match alert {
         CertificateRequired | NoCertificate => "it requires a client certificate",
-        // Servers send `DecryptError` if an authority has the name of a trusted one, but another key.
+        // Servers send `DecryptError` if an authority has the name of a trusted one, but another
+        // key.
         UnknownCA | DecryptError => {
             "it does not trust the CA that signed this client's certificate"
         }

@@ -18,8 +18,8 @@ pub(super) struct TlsFiles {
 }
 
 impl TlsFiles {
-    /// Notes the present state of the files. `None` if the options name no file, or one that cannot be read twice, such as a
-    /// pipe.
+    /// Notes the present state of the files. `None` if the options name no file, or one that cannot
+    /// be read twice, such as a pipe.
     pub(super) fn of(options: &TlsOptions) -> Option<Self> {
         let (mut options, mut paths) = (options.clone(), Vec::new());
         let own =

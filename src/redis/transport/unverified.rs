@@ -6,7 +6,8 @@ use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, Uni
 use rustls::{CertificateError, DigitallySignedStruct, Error, PeerMisbehaved, SignatureScheme};
 use webpki::RawPublicKeyEntity;
 
-/// Accepts every certificate. Signatures of the handshake are still checked, with the certificate's key.
+/// Accepts every certificate. Signatures of the handshake are still checked, with the certificate's
+/// key.
 #[derive(Debug)]
 pub(super) struct AcceptAnyCertificate(pub(super) WebPkiSupportedAlgorithms);
 
@@ -22,7 +23,8 @@ impl ServerCertVerifier for AcceptAnyCertificate {
         Ok(ServerCertVerified::assertion())
     }
 
-    /// rustls checks a signature with a bare key only for TLS 1.3. In TLS 1.2, a scheme can stand for several algorithms.
+    /// rustls checks a signature with a bare key only for TLS 1.3. In TLS 1.2, a scheme can stand
+    /// for several algorithms.
     fn verify_tls12_signature(
         &self,
         message: &[u8],
@@ -57,8 +59,8 @@ impl ServerCertVerifier for AcceptAnyCertificate {
     }
 }
 
-/// Reads the key with webpki's parser for the certificates of CAs. Its parser for those of servers refuses X.509 version 1, and
-/// critical extensions that it does not know.
+/// Reads the key with webpki's parser for the certificates of CAs. Its parser for those of servers
+/// refuses X.509 version 1, and critical extensions that it does not know.
 fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
     let parsed =
         webpki::anchor_from_trusted_cert(certificate).map_err(|_| CertificateError::BadEncoding)?;

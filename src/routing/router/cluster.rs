@@ -1,8 +1,8 @@
 //! Which node of a cluster serves a slot, and which node to ask about that.
 //!
-//! After a failure, the client doubts only the node concerned, and asks for a new slot map before it uses that node again. The
-//! other nodes keep their slots and connections while the map is refreshed. That is safe, because a node refuses the join for a
-//! slot that it does not serve.
+//! After a failure, the client doubts only the node concerned, and asks for a new slot map before
+//! it uses that node again. The other nodes keep their slots and connections while the map is
+//! refreshed. That is safe, because a node refuses the join for a slot that it does not serve.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -15,9 +15,11 @@ use crate::redis::transport::{Address, Location};
 
 /// How long a slot map is used for new connections before the client asks for a new one.
 const FRESH: Duration = Duration::from_secs(1);
-/// For how long after a failed refresh of the slot map new callers get its error, instead of starting another refresh.
+/// For how long after a failed refresh of the slot map new callers get its error, instead of
+/// starting another refresh.
 const FAILURE_TTL: Duration = Duration::from_millis(100);
-/// After this time without an answer another node is asked too, so that a stalled node does not delay the locks on other nodes.
+/// After this time without an answer another node is asked too, so that a stalled node does not
+/// delay the locks on other nodes.
 const ASK_ANOTHER: Duration = Duration::from_millis(100);
 /// How many nodes are asked at a time.
 const WORKERS: usize = 2;
@@ -27,27 +29,31 @@ const SUSPECT_FOR: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(in crate::routing) struct ClusterRoutes {
     label: String,
-    /// The nodes that the URL names, in the order in which to ask them. One that has supplied a map moves to the front.
+    /// The nodes that the URL names, in the order in which to ask them. One that has supplied a map
+    /// moves to the front.
     seeds: Vec<Location>,
     pub(in crate::routing) map: SlotMap,
     /// When the question was sent that `map` answers. The age of the map counts from then.
     map_asked: Option<Instant>,
     /// The masters that have failed since the map came.
     doubted: Vec<Location>,
-    /// The nodes that have failed or have not answered a question yet, and since when, the latest last. They are asked after
-    /// the other nodes.
+    /// The nodes that have failed or have not answered a question yet, and since when, the latest
+    /// last. They are asked after the other nodes.
     suspects: Vec<(Location, Instant)>,
     /// The targets of `MOVED` replies, by slot. Each entry routes one request, and is then removed.
     redirects: BTreeMap<u16, Redirect>,
     refresh: Option<Refresh>,
-    /// The number of the latest refresh of the slot map. `refresh_began` says when that refresh began.
+    /// The number of the latest refresh of the slot map. `refresh_began` says when that refresh
+    /// began.
     refreshes: u64,
     refresh_began: Option<Instant>,
     /// The number of the latest refresh that has ended.
     ended_refresh: u64,
-    /// Why the latest refresh has failed, and until when new callers get that error instead of a new refresh.
+    /// Why the latest refresh has failed, and until when new callers get that error instead of a
+    /// new refresh.
     failure: Option<(Error, Instant)>,
-    /// The cluster's `cluster-node-timeout`. The client asks for it only when the first lock with `reconnect` needs it.
+    /// The cluster's `cluster-node-timeout`. The client asks for it only when the first lock with
+    /// `reconnect` needs it.
     pub(in crate::routing) node_timeout: Option<Duration>,
     workers: Vec<Worker>,
     pub(super) to_start: Vec<Worker>,
@@ -60,7 +66,8 @@ struct Redirect {
     after_refresh: u64,
 }
 
-/// A running search for a new slot map. The nodes are asked in turn, until one answers that the cluster is up.
+/// A running search for a new slot map. The nodes are asked in turn, until one answers that the
+/// cluster is up.
 struct Refresh {
     login: u32,
     unasked: VecDeque<Location>,
@@ -74,7 +81,8 @@ impl ClusterRoutes {
         Self { label, seeds, mutation, ..Self::default() }
     }
 
-    /// The master to which a request should connect. `None` if the request has to wait until a worker has asked a node.
+    /// The master to which a request should connect. `None` if the request has to wait until a
+    /// worker has asked a node.
     pub(super) fn route(&mut self, request: &Request, now: Instant) -> Result<Option<Location>> {
         let Need { slot, reserves, login } = request.need;
         let lacks_timeout = reserves && self.node_timeout.is_none();
@@ -118,9 +126,10 @@ impl ClusterRoutes {
         }
     }
 
-    /// Whether a request has to wait for a new slot map: a redirect names a master that the map lacks, and no refresh of the map
-    /// has looked for it yet. Only the map shows in which slots to record how long that node has been a master
-    /// (`SlotMap::anchors`). Without that record, each later client would take the master for new, and start the pause again.
+    /// Whether a request has to wait for a new slot map: a redirect names a master that the map
+    /// lacks, and no refresh of the map has looked for it yet. Only the map shows in which slots to
+    /// record how long that node has been a master (`SlotMap::anchors`). Without that record, each
+    /// later client would take the master for new, and start the pause again.
     fn awaits_map(&self, redirect: &Redirect) -> bool {
         self.ended_refresh <= redirect.after_refresh
             && !self.map.masters().any(|master| *master == redirect.to)
@@ -142,9 +151,10 @@ impl ClusterRoutes {
         };
         match master {
             Some(master) => (!self.is_doubted(master)).then_some(true),
-            // The slot map does not name this address as the master in question. That is a definite "no" only without a slot, and
-            // if no master has failed. With a slot, the node may still be the master of other slots. After a failure, it may have
-            // replaced the failed master.
+            // The slot map does not name this address as the master in question. That is a definite
+            // "no" only without a slot, and if no master has failed. With a slot, the node may
+            // still be the master of other slots. After a failure, it may have replaced the failed
+            // master.
             None => (slot.is_none() && self.doubted.is_empty()).then_some(false),
         }
     }
@@ -159,8 +169,8 @@ impl ClusterRoutes {
             return;
         };
         if self.doubted.is_empty() {
-            // Next time, begin with another of the URL's nodes. The one that supplied the map may be cut off from the cluster,
-            // and would repeat the old map.
+            // Next time, begin with another of the URL's nodes. The one that supplied the map may
+            // be cut off from the cluster, and would repeat the old map.
             self.seeds.rotate_left(1);
         }
         self.suspect(&node, now);
@@ -174,12 +184,14 @@ impl ClusterRoutes {
         self.suspects.push((node.clone(), now));
     }
 
-    /// A key for sorting nodes: lowest for a node without a failure, and highest for the one that has failed last.
+    /// A key for sorting nodes: lowest for a node without a failure, and highest for the one that
+    /// has failed last.
     fn suspicion(&self, node: &Location) -> Option<usize> {
         self.suspects.iter().position(|(other, _)| other == node)
     }
 
-    /// The nodes to ask, in order: those that the URL names, the other masters, and then those that have failed.
+    /// The nodes to ask, in order: those that the URL names, the other masters, and then those that
+    /// have failed.
     pub(in crate::routing) fn candidates(&self) -> Vec<Location> {
         let mut nodes = self.seeds.clone();
         for master in self.map.masters() {
@@ -201,7 +213,8 @@ impl ClusterRoutes {
         self.refreshes += 1;
         self.refresh_began = Some(next_at);
         let mut unasked = VecDeque::from(self.candidates());
-        // Ask the targets of redirects first, because a new master knows of its slots before the other nodes do.
+        // Ask the targets of redirects first, because a new master knows of its slots before the
+        // other nodes do.
         for redirect in self.redirects.values().filter(|redirect| self.awaits_map(redirect)) {
             unasked.retain(|node| *node != redirect.to);
             unasked.push_front(redirect.to.clone());
@@ -223,8 +236,8 @@ impl ClusterRoutes {
         }
     }
 
-    /// Forgets a worker whose thread could not be started. Returns `true` if no other worker does its job, so that callers
-    /// would wait in vain.
+    /// Forgets a worker whose thread could not be started. Returns `true` if no other worker does
+    /// its job, so that callers would wait in vain.
     pub(super) fn not_started(&mut self, worker: &Worker) -> bool {
         self.end(worker);
         if !self.workers.contains(&Worker::Slots) {
@@ -249,8 +262,8 @@ impl ClusterRoutes {
         Some(NodeStep::Ask(NodeQuestion { node, refresh: self.refreshes, asked: now }))
     }
 
-    /// Takes a node's answer to the question for the slots. Returns `true` if this ends the refresh, with a map or with an
-    /// error.
+    /// Takes a node's answer to the question for the slots. Returns `true` if this ends the
+    /// refresh, with a map or with an error.
     pub(super) fn take_report(
         &mut self,
         question: &NodeQuestion,
@@ -276,8 +289,8 @@ impl ClusterRoutes {
             Err(error) => {
                 refresh.unanswered -= 1;
                 refresh.next_at = now;
-                // Keep an earlier error that is lasting, such as a refused login. That tells the user more than a node that
-                // cannot be reached.
+                // Keep an earlier error that is lasting, such as a refused login. That tells the
+                // user more than a node that cannot be reached.
                 let error = refresh
                     .error
                     .take()
@@ -301,8 +314,8 @@ impl ClusterRoutes {
                 format!("no node of {} can name the master for the lock: {error}", self.label);
             error = Error::new(Status::Unreachable, text);
         }
-        // Do not reuse a refused login or a TLS error for later callers. They may have a new password or new certificates, so
-        // they start a new refresh.
+        // Do not reuse a refused login or a TLS error for later callers. They may have a new
+        // password or new certificates, so they start a new refresh.
         let until = if matches!(error.status(), Status::Auth | Status::Tls) {
             now
         } else {

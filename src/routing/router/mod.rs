@@ -1,7 +1,9 @@
-//! Decides where the connections of a client go. It has no socket, thread or clock, so the simulator runs it too.
+//! Decides where the connections of a client go. It has no socket, thread or clock, so the
+//! simulator runs it too.
 //!
-//! The router is told of DNS answers, reports of sentinels, slot maps, redirects and failed connections. It asks for look-ups
-//! and for workers, and says which addresses serve a slot. Start with `io.rs`, and then read [`Router::request`].
+//! The router is told of DNS answers, reports of sentinels, slot maps, redirects and failed
+//! connections. It asks for look-ups and for workers, and says which addresses serve a slot. Start
+//! with `io.rs`, and then read [`Router::request`].
 
 mod cluster;
 mod io;

@@ -1,6 +1,7 @@
-//! Remembers the addresses at which no login succeeds, because the server is down or full. Each lock tries again by itself, up
-//! to twenty times a second. A few of these tries are enough to see the server come back. Thousands would burden a full server,
-//! and keep the keep-alive thread from its other locks.
+//! Remembers the addresses at which no login succeeds, because the server is down or full. Each
+//! lock tries again by itself, up to twenty times a second. A few of these tries are enough to see
+//! the server come back. Thousands would burden a full server, and keep the keep-alive thread from
+//! its other locks.
 
 use std::time::{Duration, Instant};
 
@@ -10,8 +11,8 @@ use crate::redis::transport::Address;
 /// How many connections a client may try to open to a failing address in each `WINDOW`.
 const TRIES: u32 = 4;
 const WINDOW: Duration = Duration::from_millis(50);
-/// For how long a failure or a successful login is remembered. This is longer than the delay between two attempts of an
-/// acquire, or the failure would be forgotten before the next attempt.
+/// For how long a failure or a successful login is remembered. This is longer than the delay
+/// between two attempts of an acquire, or the failure would be forgotten before the next attempt.
 const MEMORY: Duration = Duration::from_millis(500);
 /// How many addresses that did not answer are remembered.
 const MISSES: usize = 16;
@@ -28,8 +29,9 @@ struct Outage {
     address: Address,
     error: Error,
     failed: Instant,
-    /// When a login last succeeded here. For `MEMORY` after a success, tries are not limited. The address may be a load
-    /// balancer at which only some connections fail, so any try could succeed.
+    /// When a login last succeeded here. For `MEMORY` after a success, tries are not limited. The
+    /// address may be a load balancer at which only some connections fail, so any try could
+    /// succeed.
     logged_in: Option<Instant>,
     /// The beginning of the current window, and the tries in it.
     window: Instant,
@@ -81,8 +83,8 @@ impl Outages {
         }
     }
 
-    /// Counts a try to connect to this address. If the address is failing and has had its share of tries in this window,
-    /// returns its latest error instead, and the caller does not connect.
+    /// Counts a try to connect to this address. If the address is failing and has had its share of
+    /// tries in this window, returns its latest error instead, and the caller does not connect.
     pub fn admit(&mut self, address: &Address, now: Instant) -> Result<()> {
         let outages = &mut self.recent;
         outages.retain(|outage| now < outage.failed + MEMORY);

@@ -1,4 +1,5 @@
-//! Decides which pollers have to run. A poller is a worker that asks sentinels for the master again and again.
+//! Decides which pollers have to run. A poller is a worker that asks sentinels for the master again
+//! and again.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -13,8 +14,8 @@ pub(super) struct Pollers {
     /// The client has connections that have to end at a failover.
     pub(super) is_watched: bool,
     pub(super) needs_votes: bool,
-    /// The client was dropped. Callers are still served, because the client may need a connection to remove its reservations or
-    /// periods from the master.
+    /// The client was dropped. Callers are still served, because the client may need a connection
+    /// to remove its reservations or periods from the master.
     pub(super) is_closed: bool,
     /// The pollers that run, and when each asks next.
     running: BTreeMap<Poller, Instant>,
@@ -36,8 +37,8 @@ impl Pollers {
         }
     }
 
-    /// Schedules the pollers that are needed and do not run yet. Those that collect votes ask at once, and the one that
-    /// searches for the master asks at `search_at`.
+    /// Schedules the pollers that are needed and do not run yet. Those that collect votes ask at
+    /// once, and the one that searches for the master asks at `search_at`.
     pub(super) fn start(&mut self, search_at: Instant, now: Instant) {
         for poller in (0..self.sentinels).map(Poller::Of).chain([Poller::Any]) {
             if self.is_needed(poller) && !self.running.contains_key(&poller) {

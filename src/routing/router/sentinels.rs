@@ -1,9 +1,9 @@
 //! Which master the sentinels name, and which sentinel to ask when.
 //!
-//! The client follows one sentinel: it takes the master's address from that sentinel's answers. It turns to the next if that
-//! one fails, sees no majority of the others, or has not heard of the latest failover. A search for the master fails when this
-//! has happened to all of them. For locks with `reconnect`, each sentinel has its own poller, and [`SentinelVotes`] counts
-//! their votes.
+//! The client follows one sentinel: it takes the master's address from that sentinel's answers. It
+//! turns to the next if that one fails, sees no majority of the others, or has not heard of the
+//! latest failover. A search for the master fails when this has happened to all of them. For locks
+//! with `reconnect`, each sentinel has its own poller, and [`SentinelVotes`] counts their votes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,44 +17,51 @@ use crate::protocol::{Mutant, Mutation};
 use crate::redis::reservations::{Quorum, SentinelVotes, VOTE_EVERY, VOUCHES_FOR};
 use crate::redis::transport::{Address, Found, Location};
 
-/// How long a sentinel's answer is used for new connections. This is longer than the time between two questions, so that
-/// callers need not wait while a poller runs.
+/// How long a sentinel's answer is used for new connections. This is longer than the time between
+/// two questions, so that callers need not wait while a poller runs.
 const FRESH: Duration = Duration::from_secs(2);
-/// The time until the next question after a failure. For this time, new callers also get the error of a failed search.
+/// The time until the next question after a failure. For this time, new callers also get the error
+/// of a failed search.
 const RETRY: Duration = Duration::from_millis(200);
-/// The time until a sentinel is asked again after a failure, instead of [`RETRY`], while no caller and no connection depends on
-/// the answer. It is shorter than [`MAJORITY_WITHIN`], the time that a new caller waits for the sentinels' votes, so that they
-/// still come in time.
+/// The time until a sentinel is asked again after a failure, instead of [`RETRY`], while no caller
+/// and no connection depends on the answer. It is shorter than [`MAJORITY_WITHIN`], the time that a
+/// new caller waits for the sentinels' votes, so that they still come in time.
 const IDLE_RETRY: Duration = Duration::from_millis(750);
-/// How long a request for a lock with `reconnect` waits until a majority of the sentinels names the master.
+/// How long a request for a lock with `reconnect` waits until a majority of the sentinels names the
+/// master.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(1);
-/// How long a master is trusted without news, if the sentinels do not report their `down-after-milliseconds`.
+/// How long a master is trusted without news, if the sentinels do not report their
+/// `down-after-milliseconds`.
 const DEFAULT_TRUST: Duration = Duration::from_secs(10);
-/// How much later than `down-after-milliseconds` a sentinel may notice that it is cut off. This is the time between two of its
-/// pings.
+/// How much later than `down-after-milliseconds` a sentinel may notice that it is cut off. This is
+/// the time between two of its pings.
 const NOTICES_LATE: Duration = Duration::from_secs(1);
-/// After a new process has taken over the master's host name, DNS caches may return the old address for this long. Kubernetes
-/// keeps answers for 30 s.
+/// After a new process has taken over the master's host name, DNS caches may return the old address
+/// for this long. Kubernetes keeps answers for 30 s.
 const DNS_SETTLES: Duration = Duration::from_secs(60);
 
 /// What the sentinels of a URL have said.
 #[derive(Default)]
 pub struct SentinelRoutes {
-    /// The name by which the sentinels know the master. `label` describes the master and its sentinels in messages.
+    /// The name by which the sentinels know the master. `label` describes the master and its
+    /// sentinels in messages.
     name: String,
     label: String,
     count: usize,
-    /// Whether the client also accepts the answer of a sentinel that sees no majority (`sentinel_majority=ignored`).
+    /// Whether the client also accepts the answer of a sentinel that sees no majority
+    /// (`sentinel_majority=ignored`).
     accepts_minority: bool,
-    /// The index of the sentinel that the client follows. `epoch` is that of the latest report that it has followed; a report
-    /// with a lower one is outdated.
+    /// The index of the sentinel that the client follows. `epoch` is that of the latest report that
+    /// it has followed; a report with a lower one is outdated.
     followed: usize,
     epoch: u64,
     master: Option<Master>,
-    /// The replies since the last usable one, by the index of their sentinel: errors, and answers that know no master, are
-    /// outdated, or lack a majority. The search ends when every sentinel has an entry.
+    /// The replies since the last usable one, by the index of their sentinel: errors, and answers
+    /// that know no master, are outdated, or lack a majority. The search ends when every sentinel
+    /// has an entry.
     misses: BTreeMap<usize, SentinelReply>,
-    /// Why the latest search has failed; `None` after a success. `searched` says when the latest search ended, in either way.
+    /// Why the latest search has failed; `None` after a success. `searched` says when the latest
+    /// search ended, in either way.
     failure: Option<Error>,
     searched: Option<Instant>,
     /// Whether the latest failed search has ended all connections.
@@ -63,7 +70,8 @@ pub struct SentinelRoutes {
     requested: Option<Instant>,
     /// How many reports of the followed sentinel wait for DNS.
     unresolved: usize,
-    /// Which master each sentinel names. Locks with `reconnect` count these votes before they trust a master.
+    /// Which master each sentinel names. Locks with `reconnect` count these votes before they trust
+    /// a master.
     pub votes: SentinelVotes,
     has_reservations: bool,
     pub(super) pollers: Pollers,
@@ -73,19 +81,22 @@ pub struct SentinelRoutes {
 struct Master {
     report: MasterReport,
     found: Found<Address>,
-    /// When a sentinel last confirmed this master. The time is that of the question, because the answer may have been delayed.
+    /// When a sentinel last confirmed this master. The time is that of the question, because the
+    /// answer may have been delayed.
     confirmed: Instant,
-    /// When a sentinel first reported a new run id at this location, which means that another process has taken the master's
-    /// name.
+    /// When a sentinel first reported a new run id at this location, which means that another
+    /// process has taken the master's name.
     replaced: Option<Instant>,
-    /// The latest DNS answers for host names other than the one in `report`. Sentinels may name one master in different ways.
+    /// The latest DNS answers for host names other than the one in `report`. Sentinels may name one
+    /// master in different ways.
     aliases: BTreeMap<String, Found<Address>>,
 }
 
 /// What the router has to do after one reply of a sentinel.
 #[derive(Default)]
 pub(super) struct ReplyOutcome {
-    /// The reports to pass to [`SentinelRoutes::count`], once the addresses of their masters are known.
+    /// The reports to pass to [`SentinelRoutes::count`], once the addresses of their masters are
+    /// known.
     pub(super) reports: Vec<JudgedReport>,
     pub(super) has_failed: bool,
     pub(super) cut_off: Option<Error>,
@@ -105,12 +116,14 @@ impl SentinelRoutes {
         Self { name, label, count, accepts_minority, votes, pollers, mutation, ..Self::default() }
     }
 
-    /// The master to which a request should connect. `None` if the request has to wait until a poller has asked a sentinel.
+    /// The master to which a request should connect. `None` if the request has to wait until a
+    /// poller has asked a sentinel.
     pub(super) fn route(&mut self, request: &mut Request, now: Instant) -> Result<Option<Route>> {
         self.requested = Some(now);
         let route = match (&self.failure, &self.master) {
             (Some(error), _) => {
-                // Do not reuse a TLS error for later callers. They may have new certificates, so they start a new search.
+                // Do not reuse a TLS error for later callers. They may have new certificates, so
+                // they start a new search.
                 let is_recent = error.status() != Status::Tls
                     && self.searched.is_some_and(|at| now < at + RETRY);
                 if request.has_news || is_recent {
@@ -118,7 +131,8 @@ impl SentinelRoutes {
                 }
                 None
             }
-            // There was a failover, and DNS has not found the new master yet. The known master is the old one, so wait.
+            // There was a failover, and DNS has not found the new master yet. The known master is
+            // the old one, so wait.
             (None, Some(master)) if master.report.epoch != self.epoch => None,
             (None, Some(master)) if request.has_news || now < master.confirmed + FRESH => {
                 Some(if master.found.is_fresh(request.since) {
@@ -137,8 +151,8 @@ impl SentinelRoutes {
         Ok(None)
     }
 
-    /// Whether enough sentinels have recently named this master, as a lock with `reconnect` requires. Fails if the request has
-    /// waited for that too long.
+    /// Whether enough sentinels have recently named this master, as a lock with `reconnect`
+    /// requires. Fails if the request has waited for that too long.
     fn has_majority(&mut self, request: &mut Request, now: Instant) -> Result<bool> {
         self.has_reservations = true;
         self.pollers.needs_votes |= self.counts_majority();
@@ -159,13 +173,15 @@ impl SentinelRoutes {
         Err(Error::new(Status::Unreachable, text))
     }
 
-    /// Keeps asking the sentinels from now on, also while no caller waits, so that open connections learn of a failover.
+    /// Keeps asking the sentinels from now on, also while no caller waits, so that open connections
+    /// learn of a failover.
     pub fn watch(&mut self, now: Instant) {
         self.pollers.is_watched = true;
         self.start_pollers(now);
     }
 
-    /// Notes that the client was dropped. From now on the sentinels are asked only while a caller waits.
+    /// Notes that the client was dropped. From now on the sentinels are asked only while a caller
+    /// waits.
     pub fn close(&mut self, now: Instant) {
         self.pollers.is_closed = true;
         self.start_pollers(now);
@@ -196,9 +212,9 @@ impl SentinelRoutes {
                 if self.believes(&report) && report.epoch >= self.epoch =>
             {
                 self.misses.clear();
-                // The client takes its master from one sentinel, the followed one. Switch to this sentinel if the followed one
-                // has brought no news for a while. The thread that asks it may hang in a DNS look-up, and would then never report
-                // a failure.
+                // The client takes its master from one sentinel, the followed one. Switch to this
+                // sentinel if the followed one has brought no news for a while. The thread that
+                // asks it may hang in a DNS look-up, and would then never report a failure.
                 let is_overdue = self.searched.is_some_and(|at| at + FRESH <= now);
                 let is_followed = index == self.followed
                     || report.epoch > self.epoch
@@ -209,7 +225,8 @@ impl SentinelRoutes {
                     self.follow(index, &report, now);
                 }
                 outcome.reports.push(JudgedReport { report, poller, is_followed });
-                // Ask again sooner while no majority names the master. The sentinels do not all hear of a failover at once.
+                // Ask again sooner while no majority names the master. The sentinels do not all
+                // hear of a failover at once.
                 if poller == Poller::Any || self.is_vouched_for(now) { VOTE_EVERY } else { RETRY }
             }
             SentinelReply::Interrupted => {
@@ -240,8 +257,9 @@ impl SentinelRoutes {
         outcome
     }
 
-    /// How long to wait before asking again after a sentinel has given no usable answer. The wait is longer if nothing depends on
-    /// the answer: the connections to the master have already been ended, and no caller waits for a new one.
+    /// How long to wait before asking again after a sentinel has given no usable answer. The wait
+    /// is longer if nothing depends on the answer: the connections to the master have already been
+    /// ended, and no caller waits for a new one.
     fn retry(&self, now: Instant) -> Duration {
         let has_ended_connections = self.is_cut_off || self.lapse().is_some_and(|at| at <= now);
         let has_caller = self.requested.is_some_and(|at| now < at + FRESH);
@@ -256,8 +274,9 @@ impl SentinelRoutes {
         report.backed || self.accepts_minority
     }
 
-    /// Returns an error that ends all connections if a sentinel names a new master for the second time, and DNS has still not
-    /// found it. Other clients may already be getting locks there, so holders at the old master have to stop.
+    /// Returns an error that ends all connections if a sentinel names a new master for the second
+    /// time, and DNS has still not found it. Other clients may already be getting locks there, so
+    /// holders at the old master have to stop.
     fn unresolved_successor(&self, report: &MasterReport) -> Option<Error> {
         let old = &self.master.as_ref()?.report;
         (old.epoch < self.epoch && old.master != report.master).then(|| {
@@ -293,8 +312,9 @@ impl SentinelRoutes {
                 SentinelReply::Unknown | SentinelReply::Interrupted => is_unknown = true,
             }
         }
-        // All sentinels were asked, and none has reached the epoch that the client knew. So they were set up anew, and count
-        // from the start. Follow the highest epoch, or the client would ignore them for ever.
+        // All sentinels were asked, and none has reached the epoch that the client knew. So they
+        // were set up anew, and count from the start. Follow the highest epoch, or the client would
+        // ignore them for ever.
         if let Some((index, report)) = outdated.into_iter().max_by_key(|(_, report)| report.epoch) {
             self.follow(index, &report, now);
             return outcome.reports.push(JudgedReport {
@@ -305,8 +325,8 @@ impl SentinelRoutes {
         }
         let (name, label) = (&self.name, &self.label);
         let unreachable = |text: String| Error::new(Status::Unreachable, text);
-        // Prefer an error that is lasting, such as a refused login. That tells the user more than a sentinel that cannot be
-        // reached.
+        // Prefer an error that is lasting, such as a refused login. That tells the user more than a
+        // sentinel that cannot be reached.
         let error = match errors.into_iter().max_by_key(|error| !error.is_outage_of_one_server()) {
             _ if is_cut_off => unreachable(format!(
                 "the sentinels that answer do not see a majority of the others, and cannot tell where \
@@ -334,14 +354,15 @@ impl SentinelRoutes {
         })
     }
 
-    /// Returns the master's known addresses if a report is about the same process as before. The report then confirms the open
-    /// connections even while DNS is down. `None` asks for a look-up, because a new process may have the old name at a new
-    /// address.
+    /// Returns the master's known addresses if a report is about the same process as before. The
+    /// report then confirms the open connections even while DNS is down. `None` asks for a look-up,
+    /// because a new process may have the old name at a new address.
     pub(super) fn addresses_for(&self, judged: &JudgedReport) -> Option<Found<Address>> {
         let (master, report) = (self.master.as_ref()?, &judged.report);
         if !master.report.agrees_with(report) {
-            // Two sentinels can name the same server process differently: the one from which the client takes its master by an IP
-            // address, and another by a host name. Assume that the name leads to that address, until DNS says otherwise.
+            // Two sentinels can name the same server process differently: the one from which the
+            // client takes its master by an IP address, and another by a host name. Assume that the
+            // name leads to that address, until DNS says otherwise.
             let is_alias = !judged.is_followed
                 && !master.report.master.needs_lookup()
                 && master.report.is_of_same_process(report);
@@ -357,8 +378,8 @@ impl SentinelRoutes {
             .then(|| master.found.clone())
     }
 
-    /// Stores an answer of DNS. Returns `true` if the master has lost one of its addresses, so that the open connections have
-    /// to be checked.
+    /// Stores an answer of DNS. Returns `true` if the master has lost one of its addresses, so that
+    /// the open connections have to be checked.
     pub(super) fn note_addresses(&mut self, location: &Location, found: &Found<Address>) -> bool {
         let Some(master) = &mut self.master else { return false };
         if master.report.master == *location {
@@ -368,8 +389,9 @@ impl SentinelRoutes {
         false
     }
 
-    /// Records a report, with the addresses that DNS has found for its master. Returns whether the client has taken its master
-    /// from this report. Fails if the client should have done so, but the look-up has failed.
+    /// Records a report, with the addresses that DNS has found for its master. Returns whether the
+    /// client has taken its master from this report. Fails if the client should have done so, but
+    /// the look-up has failed.
     pub(super) fn count(
         &mut self,
         judged: JudgedReport,
@@ -423,7 +445,8 @@ impl SentinelRoutes {
         })
     }
 
-    /// Whether the sentinels have named the master so recently that a new connection would go there without a question.
+    /// Whether the sentinels have named the master so recently that a new connection would go there
+    /// without a question.
     pub(crate) fn has_fresh_master(&self, now: Instant) -> bool {
         let is_fresh =
             |master: &Master| master.report.epoch == self.epoch && now < master.confirmed + FRESH;
@@ -440,7 +463,8 @@ impl SentinelRoutes {
         self.master.as_ref().map_or("?".to_owned(), |master| master.report.master.to_string())
     }
 
-    /// Until when the master is trusted without news from the sentinels. `None` means without a limit.
+    /// Until when the master is trusted without news from the sentinels. `None` means without a
+    /// limit.
     pub fn lapse(&self) -> Option<Instant> {
         if self.accepts_minority {
             return None;
@@ -448,8 +472,8 @@ impl SentinelRoutes {
         self.master.as_ref()?.confirmed.checked_add(self.trust())
     }
 
-    /// Until when the master may renew reservations without news from the sentinels. `None` means without a limit, or that
-    /// the client has no reservations.
+    /// Until when the master may renew reservations without news from the sentinels. `None` means
+    /// without a limit, or that the client has no reservations.
     pub fn vouched_until(&self, now: Instant) -> Option<Instant> {
         if !self.has_reservations {
             return None;
@@ -457,7 +481,8 @@ impl SentinelRoutes {
         self.quorum(now).map_or(Some(now), |quorum| quorum.until)
     }
 
-    /// What a majority of the sentinels says of the master, by its host name or by any of its addresses.
+    /// What a majority of the sentinels says of the master, by its host name or by any of its
+    /// addresses.
     pub(crate) fn quorum(&self, now: Instant) -> Option<Quorum> {
         let Master { report, found, .. } = self.master.as_ref()?;
         let addresses =
@@ -474,18 +499,20 @@ impl SentinelRoutes {
         self.has_reservations && self.vouched_until(now).is_none_or(|end| now < end)
     }
 
-    /// Whether reservations need a majority of the sentinels. If not, the answer of a single sentinel decides.
+    /// Whether reservations need a majority of the sentinels. If not, the answer of a single
+    /// sentinel decides.
     pub(crate) fn counts_majority(&self) -> bool {
         self.votes.majority().is_some()
     }
 
-    /// Whether locks with `reconnect` have to rely on a single sentinel only because the URL lists too few to count a majority.
+    /// Whether locks with `reconnect` have to rely on a single sentinel only because the URL lists
+    /// too few to count a majority.
     pub(in crate::routing) fn has_too_few(&self) -> bool {
         self.has_reservations && !self.pollers.needs_votes && !self.accepts_minority
     }
 
-    /// For how long after a failover a client that relies on a single sentinel's answer may still renew a reservation at the
-    /// old master.
+    /// For how long after a failover a client that relies on a single sentinel's answer may still
+    /// renew a reservation at the old master.
     pub(in crate::routing) fn overlap_by_one(&self) -> Duration {
         self.trust() + NOTICES_LATE + VOUCHES_FOR
     }

@@ -7,8 +7,8 @@ use crate::redis::transport::{Address, Location};
 /// The number of slots.
 pub(in crate::routing) const SLOTS: u16 = 16_384;
 
-/// In how many of its hash slots a cluster node gets a key that says how long it has been a master. All locks on that node share
-/// these keys. [`SlotMap::anchors`] chooses the slots.
+/// In how many of its hash slots a cluster node gets a key that says how long it has been a master.
+/// All locks on that node share these keys. [`SlotMap::anchors`] chooses the slots.
 const ANCHORS: usize = 4;
 
 /// Neighbouring slots with one master.
@@ -53,12 +53,13 @@ impl SlotMap {
         }
     }
 
-    /// Chooses a few slots of the node at this address. A key in each of them records how long the node has been a master.
-    /// Without these shared keys, the first lock in every other slot would start the pause again.
+    /// Chooses a few slots of the node at this address. A key in each of them records how long the
+    /// node has been a master. Without these shared keys, the first lock in every other slot would
+    /// start the pause again.
     ///
-    /// All clients have to choose the same slots, and the choice should change little when slots move between nodes. So this
-    /// takes the slot numbers that are divisible by the highest powers of two. It also takes the node's last slot, which
-    /// earlier versions of the library use.
+    /// All clients have to choose the same slots, and the choice should change little when slots
+    /// move between nodes. So this takes the slot numbers that are divisible by the highest powers
+    /// of two. It also takes the node's last slot, which earlier versions of the library use.
     pub(in crate::routing) fn anchors(&self, address: &Address) -> Vec<u16> {
         let own: Vec<_> =
             self.0.iter().filter(|range| range.master.is_reached_by(address)).collect();

@@ -20,15 +20,16 @@ pub struct Router<C> {
     routes: Routes,
     /// The addresses at which connections fail.
     pub outages: Outages,
-    /// The callers that wait for a worker. They need no timer: each question of a worker has a time limit, and its result
-    /// answers them.
+    /// The callers that wait for a worker. They need no timer: each question of a worker has a time
+    /// limit, and its result answers them.
     waiting: Vec<(Request, C)>,
     outputs: VecDeque<Output<C>>,
 }
 
 enum Routes {
-    /// One server, with the latest DNS answer for its host. That answer shows whether an open connection still leads to the
-    /// server, because a connection does not notice when its host name gets another address.
+    /// One server, with the latest DNS answer for its host. That answer shows whether an open
+    /// connection still leads to the server, because a connection does not notice when its host
+    /// name gets another address.
     Single(Location, Option<Found<Address>>),
     Sentinels(Box<SentinelRoutes>),
     Cluster(Box<ClusterRoutes>),
@@ -131,7 +132,8 @@ impl<C> Router<C> {
             self.note_addresses(&location, found);
         }
         match (purpose, &mut self.routes) {
-            // There was a failover during the look-up, so these addresses are those of the old master. Start the request again.
+            // There was a failover during the look-up, so these addresses are those of the old
+            // master. Start the request again.
             (Purpose::Request(need, caller), Routes::Sentinels(sentinels))
                 if !sentinels.is_master(&location) =>
             {
@@ -181,8 +183,9 @@ impl<C> Router<C> {
         }
     }
 
-    /// Whether an open connection to this address still leads to the right server. In a cluster that is the master of `slot`,
-    /// or any master if `slot` is `None`. `None` if that is not known, or if the connection may still serve other slots.
+    /// Whether an open connection to this address still leads to the right server. In a cluster
+    /// that is the master of `slot`, or any master if `slot` is `None`. `None` if that is not
+    /// known, or if the connection may still serve other slots.
     pub fn leads_to(&self, slot: Option<u16>, address: &Address, now: Instant) -> Option<bool> {
         match &self.routes {
             Routes::Single(location, _) if !location.needs_lookup() => Some(true),
@@ -194,16 +197,18 @@ impl<C> Router<C> {
         }
     }
 
-    /// Notes a failure that a failover in a cluster would explain, so that the slot map is refreshed. The node that has failed
-    /// is the one at `address`. If `address` is `None`, it is the master of `slot`.
+    /// Notes a failure that a failover in a cluster would explain, so that the slot map is
+    /// refreshed. The node that has failed is the one at `address`. If `address` is `None`, it is
+    /// the master of `slot`.
     pub fn doubt(&mut self, slot: Option<u16>, address: Option<&Address>, now: Instant) {
         if let Routes::Cluster(cluster) = &mut self.routes {
             cluster.doubt(slot, address, now);
         }
     }
 
-    /// Whether a lock with `reconnect` may use a connection that is already open. That needs a cluster's node timeout, or
-    /// recent answers of the sentinels. If not, the lock has to make a [`request`](Self::request), which waits for them.
+    /// Whether a lock with `reconnect` may use a connection that is already open. That needs a
+    /// cluster's node timeout, or recent answers of the sentinels. If not, the lock has to make a
+    /// [`request`](Self::request), which waits for them.
     pub fn allows_reservations(&self, now: Instant) -> bool {
         match &self.routes {
             Routes::Single(..) => true,
@@ -229,8 +234,8 @@ impl<C> Router<C> {
         if let Routes::Sentinels(sentinels) = &mut self.routes { Some(sentinels) } else { None }
     }
 
-    /// The index of the sentinel that a poller asks next, and when. The poller asks earlier if that sentinel announces a
-    /// failover. `None` if the poller has to end.
+    /// The index of the sentinel that a poller asks next, and when. The poller asks earlier if that
+    /// sentinel announces a failover. `None` if the poller has to end.
     pub fn next_sentinel(&mut self, poller: Poller) -> Option<(usize, Instant)> {
         self.sentinels()?.next_question(poller)
     }
@@ -305,9 +310,9 @@ impl<C> Router<C> {
         self.serve_waiting(false, now);
     }
 
-    /// Returns a few hash slots of the cluster node at this address. All clients use keys in these same slots to record how long
-    /// the node has been a master. Otherwise the first lock in each other slot would start the pause again. Empty if the slot map
-    /// lacks that node.
+    /// Returns a few hash slots of the cluster node at this address. All clients use keys in these
+    /// same slots to record how long the node has been a master. Otherwise the first lock in each
+    /// other slot would start the pause again. Empty if the slot map lacks that node.
     pub fn anchors(&mut self, address: &Address) -> Vec<u16> {
         self.cluster().map(|cluster| cluster.map.anchors(address)).unwrap_or_default()
     }

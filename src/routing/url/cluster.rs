@@ -30,7 +30,8 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
         host => server::parse(&format!("redis://{login}{host}?{query}"), options),
     };
     let seeds = hosts.split(',').map(node).collect::<Result<Vec<_>>>()?;
-    // All nodes share one `Access`, so what a login finds out about the version of RESP at one node applies to all.
+    // All nodes share one `Access`, so what a login finds out about the version of RESP at one node
+    // applies to all.
     let access = seeds[0].access.clone();
     let alike = |seed: Server| Server::named(seed.location, access.clone());
     let seeds = seeds.into_iter().map(alike).collect();

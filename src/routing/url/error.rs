@@ -1,5 +1,5 @@
-//! Errors for URLs. They contain no part of the URL except its scheme and names of parameters, because the rest
-//! can be secret.
+//! Errors for URLs. They contain no part of the URL except its scheme and names of parameters,
+//! because the rest can be secret.
 
 use crate::base::error::{Error, Status};
 
@@ -11,8 +11,8 @@ pub(super) fn twice(name: &str) -> Error {
     invalid(format!("{name} is set twice in the URL"))
 }
 
-/// The error for `name=value` with an unknown name. Shows the name only if it is a short word, because other text could be part
-/// of a password.
+/// The error for `name=value` with an unknown name. Shows the name only if it is a short word,
+/// because other text could be part of a password.
 pub(super) fn unknown(pair: &str) -> Error {
     let is_word =
         |name: &str| name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-.".contains(&byte));

@@ -1,9 +1,9 @@
-//! Reads the URLs of go-redis: its parameters, and its URLs of sentinels and clusters. These look like the URL of one server,
-//! and name the further hosts in parameters.
+//! Reads the URLs of go-redis: its parameters, and its URLs of sentinels and clusters. These look
+//! like the URL of one server, and name the further hosts in parameters.
 //!
-//! `redis[s]://[login]host[:port][/db]?master_name=…&addr=host:port…` names sentinels. The login before the host is
-//! that of the sentinels, and the parameters have the login of the master. Without `master_name`, the URL names nodes
-//! of a cluster.
+//! `redis[s]://[login]host[:port][/db]?master_name=…&addr=host:port…` names sentinels. The login
+//! before the host is that of the sentinels, and the parameters have the login of the master.
+//! Without `master_name`, the URL names nodes of a cluster.
 
 use std::time::Duration;
 
@@ -15,13 +15,15 @@ use super::sentinels::{login_of, with_port};
 use super::server::split_login;
 use crate::base::error::Result;
 
-/// The default port of a sentinel in a URL of go-redis. This library's own sentinel URLs have 26379.
+/// The default port of a sentinel in a URL of go-redis. This library's own sentinel URLs
+/// have 26379.
 const PORT: u16 = 6379;
 
-/// The timeout parameters of go-redis. The longest one replaces the client's connect timeout, which also limits each answer.
+/// The timeout parameters of go-redis. The longest one replaces the client's connect timeout, which
+/// also limits each answer.
 pub(super) const TIMEOUTS: [&str; 3] = ["dial_timeout", "read_timeout", "write_timeout"];
-/// Parameters that are accepted and ignored, because they tune parts of go-redis that locks do not have. A lock always uses the
-/// master, whatever they say of replicas.
+/// Parameters that are accepted and ignored, because they tune parts of go-redis that locks do not
+/// have. A lock always uses the master, whatever they say of replicas.
 pub(super) const IGNORED: &[&str] = &[
     "conn_max_idle_time",
     "conn_max_lifetime",
@@ -74,8 +76,8 @@ const UNITS: [(&str, f64); 8] = [
     ("h", 3600.0),
 ];
 
-/// Returns the longest of the [`TIMEOUTS`]. A time of 0 or less turns a timeout of go-redis off, and does not count:
-/// a lock needs one.
+/// Returns the longest of the [`TIMEOUTS`]. A time of 0 or less turns a timeout of go-redis off,
+/// and does not count: a lock needs one.
 pub(super) fn longest_timeout<'a>(
     value_of: impl Fn(&str) -> Option<&'a str>,
 ) -> Result<Option<Duration>> {
@@ -120,12 +122,13 @@ struct GoRedisParameters<'a> {
     others: Vec<String>,
     /// The parameter `protocol` with its name, such as `protocol=2`.
     protocol: Option<&'a str>,
-    /// A parameter that go-redis does not know in the URL of sentinels or a cluster. It is an error only if the URL turns out to
-    /// be of that kind, and not the URL of one server.
+    /// A parameter that go-redis does not know in the URL of sentinels or a cluster. It is an error
+    /// only if the URL turns out to be of that kind, and not the URL of one server.
     unknown: Option<&'a str>,
 }
 
-/// Translates the part after the scheme into this library's own form. `None` if it is the URL of one server.
+/// Translates the part after the scheme into this library's own form. `None` if it is the URL of
+/// one server.
 pub(super) fn translate(rest: &str) -> Result<Option<(Kind, String)>> {
     let Some((place, query)) = rest.split_once('?') else {
         return Ok(None);
@@ -165,7 +168,8 @@ impl GoRedisParameters<'_> {
     }
 }
 
-/// Turns the login before the host, which go-redis uses for the sentinels, into `sentinel_user` and `sentinel_password`.
+/// Turns the login before the host, which go-redis uses for the sentinels, into `sentinel_user` and
+/// `sentinel_password`.
 fn of_sentinels(before: &str) -> String {
     let login = before.trim_end_matches('@').replace('&', "%26");
     match login.split_once(':') {
@@ -205,7 +209,8 @@ fn read(query: &str) -> Result<GoRedisParameters<'_>> {
     Ok(given)
 }
 
-/// Reads a further host, which needs a port. Programs that encode the URL write `%3A` for the colon.
+/// Reads a further host, which needs a port. Programs that encode the URL write `%3A` for the
+/// colon.
 fn address(value: &str) -> Result<String> {
     let address = percent_decode_str(value).decode_utf8().unwrap_or_default();
     match address.rsplit_once(':') {

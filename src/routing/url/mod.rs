@@ -1,10 +1,13 @@
-//! Reads URLs. Start with `scheme`, then `server`. The readers for several servers are built on the one for one server.
+//! Reads URLs. Start with `scheme`, then `server`. The readers for several servers are built on the
+//! one for one server.
 //!
-//! A new parameter belongs into the file that reads its part: `server` (`read_query`), `tls` (`KNOWN`), or `sentinels`
-//! (`read_settings`). `parameters` reads the parameters that every kind of URL can have. It also has to list the name of each
-//! other parameter that is not about TLS, or it refuses that name. `go_redis` (`read`) has the spellings of go-redis. Clusters
-//! have no parameters of their own. Add a URL to the tests below, and describe the parameter in `docs/connecting.md`. Add a
-//! secret one to `FIELDS` in `src/bin/portalock/secret.rs`, or the command shows it.
+//! A new parameter belongs into the file that reads its part: `server` (`read_query`), `tls`
+//! (`KNOWN`), or `sentinels` (`read_settings`). `parameters` reads the parameters that every kind
+//! of URL can have. It also has to list the name of each other parameter that is not about TLS, or
+//! it refuses that name. `go_redis` (`read`) has the spellings of go-redis. Clusters have no
+//! parameters of their own. Add a URL to the tests below, and describe the parameter in
+//! `docs/connecting.md`. Add a secret one to `FIELDS` in `src/bin/portalock/secret.rs`, or the
+//! command shows it.
 
 mod cluster;
 mod error;
@@ -37,7 +40,8 @@ impl Target {
         Ok(Self::parse_with_options(url, options.clone())?.0)
     }
 
-    /// Like [`parse`](Self::parse), but also returns the client options, with those added that the URL sets.
+    /// Like [`parse`](Self::parse), but also returns the client options, with those added that the
+    /// URL sets.
     pub(crate) fn parse_with_options(
         url: &str,
         mut options: ClientOptions,
@@ -62,8 +66,8 @@ impl UrlTimes {
 
     fn of(parameters: &Parameters) -> Result<Self> {
         let max_pause = parameters.time_of_pause("max_pause")?;
-        // If the URL has both `reservation_time` and `max_pause`, the longer time counts. A longer `reservation_time` protects
-        // holders whose URL does not have `max_pause` yet.
+        // If the URL has both `reservation_time` and `max_pause`, the longer time counts. A longer
+        // `reservation_time` protects holders whose URL does not have `max_pause` yet.
         let least = parameters.time_of_pause("reservation_time")?.max(max_pause);
         Ok(Self { max_pause, least: least.unwrap_or_default() })
     }
@@ -129,8 +133,8 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
         ),
         Kind::Cluster => cluster::parse(&rest, &options),
         Kind::Memory => server::memory(&format!("memory:{rest}")).map(single),
-        // Pass the URL on with the scheme `redis`. With `rediss` the redis crate would want its own TLS, and this library does
-        // TLS itself.
+        // Pass the URL on with the scheme `redis`. With `rediss` the redis crate would want its own
+        // TLS, and this library does TLS itself.
         Kind::Server if encrypted => server::parse(&format!("redis:{rest}"), &options).map(single),
         Kind::Server => server::parse(&format!("{scheme}:{rest}"), &options).map(single),
     }?;
@@ -156,7 +160,8 @@ fn has_scope(rest: &str) -> bool {
     server::split_login(authority).1.split('[').skip(1).any(in_brackets)
 }
 
-/// Escapes each `+` in the parameters as `%2B`. The URL parser would otherwise turn it into a space, as in an HTML form.
+/// Escapes each `+` in the parameters as `%2B`. The URL parser would otherwise turn it into a
+/// space, as in an HTML form.
 fn plus_as_it_stands(rest: &str) -> String {
     match rest.split_once('?') {
         Some((place, query)) => format!("{place}?{}", query.replace('+', "%2B")),
@@ -180,7 +185,8 @@ mod tests {
         assert_eq!(target.access.login.get().db, db, "{url}");
     }
 
-    /// Checks that a URL is refused with this status, and that the error names the wrong part but no secret.
+    /// Checks that a URL is refused with this status, and that the error names the wrong part but
+    /// no secret.
     pub(super) fn refuses(url: &str, status: Status, part: &str) {
         let error = Target::parse(url, &ClientOptions::new()).expect_err(url);
         assert_eq!(error.status(), status, "{url}: {error}");

@@ -1,4 +1,5 @@
-//! The parameters that every kind of URL can have: client options, and those of redis-py and go-redis.
+//! The parameters that every kind of URL can have: client options, and those of redis-py and
+//! go-redis.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +26,8 @@ const OPTIONS: [&str; 9] = [
 ];
 /// The parameters for the login. Some kinds of URLs read them in their own way.
 pub(super) const LOGIN: [&str; 3] = ["db", "username", "password"];
-/// Parameters that are accepted and ignored, because they tune parts of redis-py that locks do not have.
+/// Parameters that are accepted and ignored, because they tune parts of redis-py that locks do not
+/// have.
 const IGNORED: [&str; 13] = [
     "client_name",
     "decode_responses",
@@ -41,7 +43,8 @@ const IGNORED: [&str; 13] = [
     "socket_read_size",
     "timeout",
 ];
-/// Parameters that only some kinds of URL have. `Parameters::take` leaves them in the URL, for the reader of that kind.
+/// Parameters that only some kinds of URL have. `Parameters::take` leaves them in the URL, for the
+/// reader of that kind.
 const OF_ONE_KIND: [&str; 10] = [
     "addr",
     "cluster_node",
@@ -60,8 +63,8 @@ const OF_ONE_KIND: [&str; 10] = [
 pub(super) struct Parameters(BTreeMap<String, String>);
 
 impl Parameters {
-    /// Takes the client options, and the parameters that `login` names, out of `rest`, which is the URL after its scheme.
-    /// Returns the remaining URL and the values that were taken.
+    /// Takes the client options, and the parameters that `login` names, out of `rest`, which is the
+    /// URL after its scheme. Returns the remaining URL and the values that were taken.
     pub(super) fn take(rest: &str, login: &[&str]) -> Result<(String, Self)> {
         if rest.contains('#') {
             return Err(invalid(

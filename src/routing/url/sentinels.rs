@@ -20,8 +20,8 @@ struct Settings<'a> {
     accepts_minority: bool,
     /// Only the connection to the master uses TLS.
     plain: bool,
-    /// The parameter `protocol` with its name, such as `protocol=2`, or an empty text. It applies to the sentinels and the
-    /// master.
+    /// The parameter `protocol` with its name, such as `protocol=2`, or an empty text. It applies
+    /// to the sentinels and the master.
     protocol: &'a str,
 }
 
@@ -111,7 +111,8 @@ fn read_settings(query: &str) -> Result<Settings<'_>> {
     Ok(settings)
 }
 
-/// Turns a user parameter and a password parameter, each given as its name and its value, into `user:password@`.
+/// Turns a user parameter and a password parameter, each given as its name and its value, into
+/// `user:password@`.
 pub(super) fn login_of(of: [(&str, Option<&str>); 2]) -> Result<String> {
     match of {
         [(_, None), (_, None)] => Ok(String::new()),

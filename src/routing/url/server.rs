@@ -22,8 +22,8 @@ pub(super) fn parse(url: &str, options: &StreamOptions) -> Result<Server> {
         invalid(format!("the URL is not valid: {why}"))
     })?;
     let location = match info.addr() {
-        // A host with these characters is probably a mistyped URL, and may contain a password. That must reach neither DNS nor
-        // a message.
+        // A host with these characters is probably a mistyped URL, and may contain a password. That
+        // must reach neither DNS nor a message.
         ConnectionAddr::Tcp(host, _) if host.contains([',', ';', '=', '&', '%', '"', '\'']) => {
             return Err(invalid(
                 "the host in the URL has a quote or one of , ; = & %; parameters follow a ?, \
@@ -58,8 +58,8 @@ pub(super) fn parse(url: &str, options: &StreamOptions) -> Result<Server> {
     Ok(Server::named(location, access))
 }
 
-/// Reads `protocol` and `cluster_node`, and refuses all other parameters except the `known` ones. The redis crate cannot do
-/// this: it uses RESP2 by default, and ignores unknown parameters.
+/// Reads `protocol` and `cluster_node`, and refuses all other parameters except the `known` ones.
+/// The redis crate cannot do this: it uses RESP2 by default, and ignores unknown parameters.
 fn read_query(url: &str, known: &[&str]) -> Result<Access> {
     let url = Url::parse(url).map_err(|_| invalid("the URL is not valid"))?;
     let mut access = Access::default();

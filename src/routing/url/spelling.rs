@@ -7,14 +7,16 @@ use super::server::split_login;
 use crate::base::error::{Error, Result};
 use crate::base::options::check_length;
 
-/// The characters that have to be escaped when a user or a password moves from before the host into a parameter.
+/// The characters that have to be escaped when a user or a password moves from before the host into
+/// a parameter.
 const NOT_IN_PARAMETER: &AsciiSet = &CONTROLS.add(b' ').add(b'&').add(b'#').add(b'?').add(b'@');
 
-/// Removes white space and quotes around a URL, writes its scheme in lower case, and escapes its password.
-/// The login of a unix socket becomes parameters.
+/// Removes white space and quotes around a URL, writes its scheme in lower case, and escapes its
+/// password. The login of a unix socket becomes parameters.
 ///
 /// # Errors
-/// `Invalid`: the text is longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES), is ambiguous, or is a connection string.
+/// `Invalid`: the text is longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES), is ambiguous, or
+/// is a connection string.
 pub fn normalize_url(text: &str) -> Result<String> {
     check_length("the URL", text)?;
     let url = unquoted(text)?;
@@ -51,16 +53,16 @@ fn unquoted(text: &str) -> Result<&str> {
 fn trimmed(text: &str) -> &str {
     let is_blank = |c: char| c.is_whitespace() || c == '\u{feff}';
     let last = text.rsplit(['?', '&']).next().unwrap_or_default();
-    // If the URL ends in `sentinel_password`, or in the master's `password` of go-redis, a space at the end is part of the
-    // password.
+    // If the URL ends in `sentinel_password`, or in the master's `password` of go-redis, a space at
+    // the end is part of the password.
     let keeps_spaces = last.starts_with("sentinel_password=")
         || last.starts_with("password=") && text.contains("master_name=");
     text.trim_start_matches(is_blank)
         .trim_end_matches(|c| is_blank(c) && !(keeps_spaces && c == ' '))
 }
 
-/// Whether the text is like `host:port,password=…`. Such a connection string has to be refused: with an `@` in the password, it
-/// would parse as a URL whose host is the end of the password.
+/// Whether the text is like `host:port,password=…`. Such a connection string has to be refused:
+/// with an `@` in the password, it would parse as a URL whose host is the end of the password.
 fn is_connection_string(url: &str) -> bool {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let mut parts = authority(rest).split([',', ';', '&']);
@@ -92,7 +94,8 @@ fn escape_password(rest: &str) -> Result<String> {
         return Ok(rest.to_owned());
     }
     let may_be_parameter = is_in_parameter && !start.starts_with(':');
-    // `host:port/0,password=a@b` could be read as a login before the host `b`. That would send the end of the password to DNS.
+    // `host:port/0,password=a@b` could be read as a login before the host `b`. That would send the
+    // end of the password to DNS.
     let may_be_setting = has_port(start.trim_end()) && between.contains(['=', ' ']);
     if may_be_parameter || may_be_setting || !start.contains(':') || rest.matches('@').count() > 1 {
         return Err(unclear_password());
@@ -101,8 +104,8 @@ fn escape_password(rest: &str) -> Result<String> {
     Ok(format!("{start}{escaped}@{after}"))
 }
 
-/// Turns the login of a Unix socket's `user:password@/path`, as go-redis and redis-py write it, into parameters. The URL parser
-/// allows no login in a URL without a host.
+/// Turns the login of a Unix socket's `user:password@/path`, as go-redis and redis-py write it,
+/// into parameters. The URL parser allows no login in a URL without a host.
 fn login_as_parameters(rest: &str) -> Result<String> {
     let is_login = |text: &str| authority(text) == text || authority(text).contains(':');
     let Some((login, path)) = rest.split_once("@/").filter(|(login, _)| is_login(login)) else {

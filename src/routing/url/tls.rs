@@ -1,4 +1,5 @@
-//! The TLS parameters of a URL: those of this library, and those of redis-py (`ssl_…`) and go-redis (`skip_verify`).
+//! The TLS parameters of a URL: those of this library, and those of redis-py (`ssl_…`) and go-redis
+//! (`skip_verify`).
 
 use percent_encoding::percent_decode_str;
 
@@ -45,8 +46,8 @@ struct TlsParameter {
     value: String,
 }
 
-/// Removes the TLS parameters from the part after the scheme. Returns the rest, and the options with those parameters,
-/// if there were any.
+/// Removes the TLS parameters from the part after the scheme. Returns the rest, and the options
+/// with those parameters, if there were any.
 pub(super) fn take(rest: &str, options: &TlsOptions) -> Result<(String, Option<TlsOptions>)> {
     let Some((before, query)) = rest.split_once('?') else {
         return Ok((rest.to_owned(), None));
@@ -129,8 +130,8 @@ fn apply(given: &[TlsParameter], options: &TlsOptions) -> Result<TlsOptions> {
         }
         tls.unverified = unverified;
     }
-    // Refuse `ssl_check_hostname=false` instead of ignoring it: rustls always checks the host name when it checks a
-    // certificate.
+    // Refuse `ssl_check_hostname=false` instead of ignoring it: rustls always checks the host name
+    // when it checks a certificate.
     if let Some(check) = find(Setting::HostCheck)?
         && !is_yes(check)?
         && !tls.unverified

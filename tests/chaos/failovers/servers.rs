@@ -41,7 +41,8 @@ impl Fault {
 
 pub trait Servers {
     fn url(&self) -> String;
-    /// Waits until the servers are healthy, and chooses the next fault. From then on the next master may miss writes.
+    /// Waits until the servers are healthy, and chooses the next fault. From then on the next
+    /// master may miss writes.
     fn prepare(&mut self, dice: &mut Dice) -> Fault;
     /// Returns when there is a new master.
     fn inject(&mut self, fault: Fault, dice: &mut Dice);
@@ -143,7 +144,8 @@ fn shard(cluster: &Cluster) -> [usize; 2] {
     [home, home + 3]
 }
 
-/// A sentinel ends all connections of a server whose role it changes, so the question may need another try.
+/// A sentinel ends all connections of a server whose role it changes, so the question may need
+/// another try.
 fn replication(server: &Server) -> String {
     let client = redis::Client::open(server.url()).unwrap();
     let ask =

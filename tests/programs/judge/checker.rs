@@ -1,17 +1,19 @@
-//! Compares a history with what the manual promises. A slow machine only hides faults: each rule counts a delay between a call
-//! and its recorded time in favour of the binding.
+//! Compares a history with what the manual promises. A slow machine only hides faults: each rule
+//! counts a delay between a call and its recorded time in favour of the binding.
 
 use super::history::{Attempt, MS, Time};
 use super::script::{End, GRACE, PATIENT, Script, Wait};
 
-/// For this long after a grant, readers of a C++ object join it whoever waits. They get only the rest of its limit.
+/// For this long after a grant, readers of a C++ object join it whoever waits. They get only the
+/// rest of its limit.
 const JOINABLE: Time = 1_000 * MS;
-/// A release or a cancel may return before the server knows of it, and an acquire may reach the server late.
+/// A release or a cancel may return before the server knows of it, and an acquire may reach the
+/// server late.
 const UNDER_WAY: Time = 1_000 * MS;
 /// More than a busy machine delays a timeout or a cancel.
 const LATE: Time = 5_000 * MS;
-/// Each earlier thread of the same object may have a turn, and the rival one after each of them. A thread that hands its reads
-/// on may begin eight more.
+/// Each earlier thread of the same object may have a turn, and the rival one after each of them. A
+/// thread that hands its reads on may begin eight more.
 const MOST_OVERTAKERS: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -26,7 +28,8 @@ struct Hold<'a> {
     attempt: &'a Attempt,
     /// The library cannot have granted the lock before this time.
     granted_after: Time,
-    /// Up to this time, the holder is certainly within its limit, and no other thread has unlocked for it.
+    /// Up to this time, the holder is certainly within its limit, and no other thread has unlocked
+    /// for it.
     limit_ends: Time,
     /// When the readers of the same object began to overlap without a gap.
     joined_from: Time,
@@ -42,7 +45,8 @@ impl Hold<'_> {
         self.attempt.releases.unwrap_or(Time::MAX).min(self.limit_ends)
     }
 
-    /// Whether the hold lasted until its answer was recorded. Only then does that time give the order of the grants.
+    /// Whether the hold lasted until its answer was recorded. Only then does that time give the
+    /// order of the grants.
     fn was_seen(&self) -> bool {
         self.attempt.held.first().is_some_and(|(_, is_held)| *is_held)
     }
@@ -66,7 +70,8 @@ pub struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    /// Returns the promises that the history breaks. The attempts have to be in the order of their answers.
+    /// Returns the promises that the history breaks. The attempts have to be in the order of their
+    /// answers.
     pub fn faults(language: Language, script: &'a Script, attempts: &'a [Attempt]) -> Vec<String> {
         let mut checker =
             Self { language, script, attempts, holds: Vec::new(), faults: Vec::new() };
@@ -127,7 +132,8 @@ impl<'a> Checker<'a> {
         let mut lost = 0;
         if self.joins(attempt) {
             lost = JOINABLE;
-            // A thread that reads already joins at any time, so its inner read ends with the limit of the outer one.
+            // A thread that reads already joins at any time, so its inner read ends with the limit
+            // of the outer one.
             for outer in self.holds.iter().filter(|hold| self.joins(hold.attempt)) {
                 if self.is_nested_in(attempt, outer.attempt) {
                     granted_after = granted_after.min(outer.granted_after);
@@ -142,8 +148,9 @@ impl<'a> Checker<'a> {
         Hold { attempt, granted_after, limit_ends, joined_from }
     }
 
-    /// Returns when the program itself has ended this hold, with the late unlock of an earlier hold that it had handed to another
-    /// thread without a handle. The manual warns of that. No script plans it, but a slow machine can make any unlock late.
+    /// Returns when the program itself has ended this hold, with the late unlock of an earlier hold
+    /// that it had handed to another thread without a handle. The manual warns of that. No script
+    /// plans it, but a slow machine can make any unlock late.
     fn unlocked_by_another(&self, attempt: &Attempt, granted_after: Time) -> Option<Time> {
         let limit = self.limit_of(attempt)?;
         if attempt.released.as_ref().is_some_and(|released| released.is_ok()) {
@@ -173,7 +180,8 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Whether an unlock may count for another hold: that of an earlier unlock that is late or missing.
+    /// Whether an unlock may count for another hold: that of an earlier unlock that is late or
+    /// missing.
     fn is_in_doubt(&self, attempt: &Attempt) -> bool {
         let is_late = |other: &&Hold| {
             share_an_object(attempt, other.attempt)
@@ -226,7 +234,8 @@ impl<'a> Checker<'a> {
     fn gives_way(&self, refused: &Attempt, other: &Attempt) -> bool {
         let is_try = refused.step.wait == Wait::Try;
         match self.language {
-            // A try joins neither an old hold with a limit, nor an acquire or a release that is under way.
+            // A try joins neither an old hold with a limit, nor an acquire or a release that is
+            // under way.
             Language::Cpp => {
                 let is_at_work = other.answer.is_ok()
                     && other.answer.at < refused.asked

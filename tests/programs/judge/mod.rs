@@ -1,9 +1,12 @@
-//! Judges threads that share a lock object, in C++, Go and Ruby. `script` makes programs from seeds, an *actor* in tests/judge
-//! runs them and records a history, and `checker` compares that with the manual.
+//! Judges threads that share a lock object, in C++, Go and Ruby. `script` makes programs from
+//! seeds, an *actor* in tests/judge runs them and records a history, and `checker` compares that
+//! with the manual.
 //!
 //! * `PORTALOCK_SEED` runs only this program. The threads may still come in another order.
-//! * `PORTALOCK_JUDGE_SECONDS` goes on with random seeds for that long (`./dev soak threads` sets it).
-//! * `PORTALOCK_JUDGE_ACTOR` names an actor that is built already, for example with the binding of an earlier release.
+//! * `PORTALOCK_JUDGE_SECONDS` goes on with random seeds for that long (`./dev soak threads` sets
+//!   it).
+//! * `PORTALOCK_JUDGE_ACTOR` names an actor that is built already, for example with the binding of
+//!   an earlier release.
 
 mod checker;
 mod faulty_histories;

@@ -1,4 +1,5 @@
-//! Makes a small program from a seed: a few threads that share one lock object, and a rival with its own client.
+//! Makes a small program from a seed: a few threads that share one lock object, and a rival with
+//! its own client.
 //!
 //! An actor reads programs as text. Times are milliseconds.
 //!
@@ -10,13 +11,15 @@
 //! step ...
 //! ```
 //!
-//! The thread `last` starts when all others have ended. With `hand`, a new thread does the work and releases.
+//! The thread `last` starts when all others have ended. With `hand`, a new thread does the work and
+//! releases.
 
 use std::fmt;
 
 use crate::support::dice::Dice;
 
-/// The `hold_at_most` of a program that has one. It has to be well above the second that a C++ reader may lose.
+/// The `hold_at_most` of a program that has one. It has to be well above the second that a C++
+/// reader may lose.
 const LIMIT: u64 = 1_600;
 pub const GRACE: u64 = 200;
 /// Steps that take about as long as the limit. More of them would only make a program slow.
@@ -77,7 +80,8 @@ pub struct Script {
 }
 
 impl Script {
-    /// `readers_join` says whether the readers of one object hold the lock together. If not, the same reads take longer.
+    /// `readers_join` says whether the readers of one object hold the lock together. If not, the
+    /// same reads take longer.
     pub fn new(seed: u64, readers_join: bool) -> Self {
         let mut dice = Dice::with_seed(seed);
         let mut script = Self {
@@ -93,7 +97,8 @@ impl Script {
             1 => script.add_threads(&mut dice, false),
             _ => script.add_threads(&mut dice, true),
         }
-        // These two show that the lock is free afterwards, for another client and for the shared object.
+        // These two show that the lock is free afterwards, for another client and for the shared
+        // object.
         let thread = script.threads();
         script.steps.push(Step { thread, is_rival: true, ..Step::WRITE });
         script.steps.push(Step { thread, ..Step::WRITE });
@@ -169,7 +174,8 @@ impl Script {
             match dice.below(10) {
                 0 => step.end = End::Forget,
                 1 | 2 => step.work = LIMIT - 200,
-                // The manual says that a late unlock by another thread may end a newer hold. Only a handle never does.
+                // The manual says that a late unlock by another thread may end a newer hold. Only a
+                // handle never does.
                 3 if step.has_handle || step.end != End::Hand => step.work = LIMIT + 2 * GRACE,
                 _ => {}
             }

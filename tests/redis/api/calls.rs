@@ -129,8 +129,8 @@ fn dropping_a_held_lock_frees_it_at_once() {
     let mut observer = server.connection();
     dropped.acquire(Wait::For(LONG)).unwrap();
     drop(dropped);
-    // The leave is in the server's socket by now, so it runs in the same turn as this command at the
-    // latest. With RESP2 it can follow a reply.
+    // The leave is in the server's socket by now, so it runs in the same turn as this command at
+    // the latest. With RESP2 it can follow a reply.
     redis::cmd("PING").exec(&mut observer).unwrap();
     assert!(server.connections_per_member() == 2 || server.members("dropped") == 0);
 }

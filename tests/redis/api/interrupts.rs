@@ -15,8 +15,8 @@ use crate::{LONG, lone_lock, ms, soon, status, wait};
 /// The longest time from the cancel or close to the end of the acquire.
 const AT_ONCE: Duration = ms(250);
 
-/// Starts an acquire, and ends it `pause` milliseconds after it is `under_way`. Returns its status. The pause only
-/// varies what the acquire is doing at its end.
+/// Starts an acquire, and ends it `pause` milliseconds after it is `under_way`. Returns its status.
+/// The pause only varies what the acquire is doing at its end.
 fn end(lock: &Lock, under_way: impl Fn() -> bool, pause: u64, how: impl Fn(&Lock)) -> Status {
     std::thread::scope(|scope| {
         let acquire = scope.spawn(|| (status(lock.acquire(Wait::Forever)), Instant::now()));

@@ -297,8 +297,8 @@ fn hand_over(mode: Mode, act: impl Fn(&Lock) -> portalock::Result<()>, expected:
         let follow = scope.spawn(|| next.acquire_mode(mode, Wait::For(LONG)));
         std::thread::sleep(QUIET);
         assert!(wait_until(LONG, || follow.is_finished() || waiting_in(&client) == 1));
-        // After `UNAVAILABLE` of silence the lock would not be handed over. So the release does not wait for the kill, which
-        // can be slow, and which the client cannot see yet.
+        // After `UNAVAILABLE` of silence the lock would not be handed over. So the release does not
+        // wait for the kill, which can be slow, and which the client cannot see yet.
         let kill = expected.map(|_| {
             path.hold();
             scope.spawn(|| server.kill_client(&name))

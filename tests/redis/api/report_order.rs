@@ -1,5 +1,5 @@
-//! A lock can be lost immediately after its grant. A program that learned of the loss first would believe that it holds
-//! the lock.
+//! A lock can be lost immediately after its grant. A program that learned of the loss first would
+//! believe that it holds the lock.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
@@ -17,7 +17,8 @@ enum Report {
     Lost,
 }
 
-/// Many locks on one connection. So an acquire can find its end just after the grant of another one.
+/// Many locks on one connection. So an acquire can find its end just after the grant of another
+/// one.
 struct Race {
     server: Server,
     client: Client,
@@ -34,8 +35,8 @@ impl Race {
         (Self { server, client, locks, senders }, reports)
     }
 
-    /// Uses each lock in a thread, while the server ends the connection again and again. `start` returns whether the
-    /// lock is held without a report.
+    /// Uses each lock in a thread, while the server ends the connection again and again. `start`
+    /// returns whether the lock is held without a report.
     fn run(&self, reports: Vec<Receiver<Report>>, start: fn(&Lock, &Sender<Report>) -> bool) {
         let end = Instant::now() + ms(4000);
         thread::scope(|scope| {

@@ -1,4 +1,5 @@
-//! The refusal of a try is true: at a crowded lock, where it asks the holder before it joins, and at a server that stalls.
+//! The refusal of a try is true: at a crowded lock, where it asks the holder before it joins, and
+//! at a server that stalls.
 
 use std::thread;
 use std::time::Duration;
@@ -68,7 +69,8 @@ fn a_try_gets_a_lock_that_was_crowded_while_the_last_release_is_on_its_way() {
     }
 }
 
-/// Returns the URL of a proxy whose connections stall in the middle of the first command with this text.
+/// Returns the URL of a proxy whose connections stall in the middle of the first command with this
+/// text.
 fn stalling_at(server: &Server, text: &'static [u8]) -> String {
     let mut is_stalled = false;
     let proxy = Proxy::editing(server.port(), move |piece| {

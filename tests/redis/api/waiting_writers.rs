@@ -140,7 +140,8 @@ fn a_writer_in_the_line_waits_behind_four_that_hang() {
     }
     assert!(all_learn(false));
 
-    // An observer's ping differs from a liveness check only in its token, and is no sign of a writer.
+    // An observer's ping differs from a liveness check only in its token, and is no sign of a
+    // writer.
     let observer = client(&server.url());
     assert!(wait_until(LONG, || status(observer.holders(NAME, ms(300))) == Status::Unclear));
     assert!(!says_unanswered(&server, &readers[0]));
@@ -161,7 +162,8 @@ fn the_server_is_asked_only_after_a_writer_has_come() {
     assert!(wait_until(LONG, || says_unanswered(&server, &reader)));
     writer.cancel();
     assert!(wait_until(LONG, || server.members(NAME) == 1), "the writer does not leave");
-    // A ping that the reader reads later would make it ask again. Its own check comes back after the writer's last ping.
+    // A ping that the reader reads later would make it ask again. Its own check comes back after
+    // the writer's last ping.
     writers_client.flush(LONG).unwrap();
     reader.verify(LONG).unwrap();
     assert!(!reader.writer_waits(LONG));

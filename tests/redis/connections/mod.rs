@@ -1,4 +1,5 @@
-//! The connections of a client: how they are pooled, shared and replaced, and which resources they take.
+//! The connections of a client: how they are pooled, shared and replaced, and which resources they
+//! take.
 
 mod pool_size;
 mod pooled_connections;

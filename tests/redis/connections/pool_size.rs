@@ -1,4 +1,5 @@
-//! The limits for a client's unused connections, and the hint in the log that `pool_size` is too small.
+//! The limits for a client's unused connections, and the hint in the log that `pool_size` is too
+//! small.
 
 use log::Level;
 use portalock::{Client, ClientOptions, Wait};
@@ -98,7 +99,8 @@ fn an_unused_connection_serves_locks_and_observers_in_turn() {
         assert!(rival.acquire(Wait::Once).is_err());
         own.release_wait(LONG).unwrap();
     }
-    // An observer does not wait long for the answer to a lock's last command, so a slow machine needs a few more.
+    // An observer does not wait long for the answer to a lock's last command, so a slow machine
+    // needs a few more.
     let opened = client.stats().unwrap().connections / server.connections_per_member() as u64;
     assert!(opened < ROUNDS, "{opened} connections");
 }

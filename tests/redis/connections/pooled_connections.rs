@@ -1,4 +1,5 @@
-//! An unused connection passes between locks and observers. Nothing of its earlier use may harm the next one.
+//! An unused connection passes between locks and observers. Nothing of its earlier use may harm the
+//! next one.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::channel;
@@ -21,7 +22,8 @@ fn lasting() -> ClientOptions {
     options
 }
 
-/// Leaves two connections of locks in the pool. Returns the lock of the older one, which the next acquire takes.
+/// Leaves two connections of locks in the pool. Returns the lock of the older one, which the next
+/// acquire takes.
 fn pool_two_connections(client: &Client) -> Lock {
     let [older, newer] = ["older", "newer"].map(|name| lock(client, name));
     older.acquire(Wait::For(LONG)).unwrap();
@@ -32,9 +34,10 @@ fn pool_two_connections(client: &Client) -> Lock {
     older
 }
 
-/// Lets `first_use` leave a connection in the pool of a new client, and lets the network forget that connection. An acquire with
-/// this timeout has to try it once, and then succeed on a new one. Returns how long the acquire took. On the client's path, each
-/// request with the word "slow" is late.
+/// Lets `first_use` leave a connection in the pool of a new client, and lets the network forget
+/// that connection. An acquire with this timeout has to try it once, and then succeed on a new one.
+/// Returns how long the acquire took. On the client's path, each request with the word "slow" is
+/// late.
 fn acquire_past_forgotten_connection(
     server: &Server,
     first_use: impl FnOnce(&Client),
@@ -56,9 +59,11 @@ fn acquire_past_forgotten_connection(
     let (wanted, begun) = (lock(&client, "wanted"), Instant::now());
     wanted.acquire(Wait::For(timeout)).unwrap();
     let took = begun.elapsed();
-    // With RESP2, a lock needs two sockets, and its subscription may wait for a reply on the other one.
+    // With RESP2, a lock needs two sockets, and its subscription may wait for a reply on the other
+    // one.
     if has(Feature::Resp3) {
-        // The proxy may still be delaying an earlier request on the forgotten connection, and so see its join last.
+        // The proxy may still be delaying an earlier request on the forgotten connection, and so
+        // see its join last.
         let mut joins = [(); 2].map(|()| joined_on.recv_timeout(LONG).expect("too few joins"));
         joins.sort_unstable();
         assert_eq!(joins.map(|at| forgotten.contains(&at)), [true, false], "{joins:?}");
@@ -87,13 +92,14 @@ fn a_short_acquire_gets_past_a_forgotten_connection_whose_first_use_met_a_stall(
             stall(&server);
             first_use(client);
         };
-        // If the stall counted in full, the client would wait for a second on the forgotten connection.
+        // If the stall counted in full, the client would wait for a second on the forgotten
+        // connection.
         acquire_past_forgotten_connection(&server, meet_a_stall, at_most(ms(900)));
     }
 }
 
-/// Asks about these locks, one after the other. If the slowest step counted, the next acquire would wait for a second on the
-/// forgotten connection.
+/// Asks about these locks, one after the other. If the slowest step counted, the next acquire would
+/// wait for a second on the forgotten connection.
 fn assert_replaced_soon_after_questions(server: &Server, names: [&str; 2]) {
     let ask = |client: &Client| {
         for name in names {
@@ -155,8 +161,8 @@ fn an_observer_does_not_take_a_connection_that_has_kept_the_name_of_a_member() {
     assert!(wait_until(LONG, || !server.client_names().contains(&name)));
 }
 
-/// New credentials reach the connections one after the other. A log handler that blocks the older connection keeps them from the
-/// newer one.
+/// New credentials reach the connections one after the other. A log handler that blocks the older
+/// connection keeps them from the newer one.
 #[test]
 fn an_observer_does_not_take_a_connection_that_still_has_the_old_login() {
     alone(|| {
@@ -164,7 +170,8 @@ fn an_observer_does_not_take_a_connection_that_still_has_the_old_login() {
         let server = Server::with(&[("requirepass", "secret")]);
         let url = format!("redis://:secret@127.0.0.1:{}", server.port());
         let mut outcome = None;
-        // On a busy machine the keep-alive thread may log the grant, and then the handler does not block.
+        // On a busy machine the keep-alive thread may log the grant, and then the handler does not
+        // block.
         assert!(wait_until(LONG, || {
             let client = Client::new(&url, lasting()).unwrap();
             let older = pool_two_connections(&client);

@@ -22,7 +22,8 @@ use crate::{
     wait,
 };
 
-/// Returns when the server has all that the shared connection has sent, and the client has all that came before the reply.
+/// Returns when the server has all that the shared connection has sent, and the client has all that
+/// came before the reply.
 fn round_trip(sharing: &Client) {
     let probe = lock(sharing, "probe");
     probe.acquire(Wait::For(LONG)).unwrap();
@@ -142,12 +143,14 @@ fn waiters_of_one_client_keep_their_places_in_a_long_line() {
     let of = |number: usize| if [1, 4, 16].contains(&number) { &sharing } else { &alone[number] };
     let locks: Vec<_> = (0..30).map(|number| lock(of(number), "mixed")).collect();
     let waiting = || {
-        // The server sees only the client's first waiter. The others have their tickets after a round trip.
+        // The server sees only the client's first waiter. The others have their tickets after a
+        // round trip.
         let unseen = waiting_in(&sharing).saturating_sub(1);
         round_trip(&sharing);
         unseen + places(&server, "mixed")
     };
-    // The client's next waiter needs round trips to take its place. Holders that released at once could be quicker than that.
+    // The client's next waiter needs round trips to take its place. Holders that released at once
+    // could be quicker than that.
     come_in_order_by(&locks, waiting, || round_trip(&sharing));
 }
 
@@ -275,8 +278,8 @@ fn a_waiter_on_a_shared_connection_can_give_up() {
     assert!(locks[2].is_held());
 }
 
-/// The second waiter joins when the first one has given up. The server has not answered that join yet
-/// when the time of the second waiter is over. But the server was not the reason.
+/// The second waiter joins when the first one has given up. The server has not answered that join
+/// yet when the time of the second waiter is over. But the server was not the reason.
 #[test]
 fn a_waiter_whose_turn_to_join_comes_late_times_out() {
     let server = Server::start();
@@ -296,7 +299,8 @@ fn a_waiter_whose_turn_to_join_comes_late_times_out() {
     });
 }
 
-/// An acquire can time out at the moment when another thread reads its grant. Both look after the connection.
+/// An acquire can time out at the moment when another thread reads its grant. Both look after the
+/// connection.
 #[test]
 fn a_shared_connection_is_served_after_short_timeouts() {
     let server = Server::start();
@@ -391,7 +395,8 @@ fn a_refused_token_costs_no_other_request_of_the_membership() {
     }
 }
 
-/// During a long script the server refuses even to end a subscription. The lock must not have two holders after that.
+/// During a long script the server refuses even to end a subscription. The lock must not have two
+/// holders after that.
 #[test]
 fn a_leave_that_a_busy_server_refuses_costs_no_later_holder() {
     let server = Server::with(&[("lua-time-limit", "50")]);

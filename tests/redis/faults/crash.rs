@@ -21,7 +21,8 @@ const LIMIT: Duration = ms(500);
 /// The same, if the first waiter dies with the holder. Later waiters look every 1.5 s when
 /// they are at rest.
 const LIMIT_OF_TWO: Duration = ms(2_500);
-/// The same, if all members on the lock channel die. At rest the waiters in the line look every 3 s.
+/// The same, if all members on the lock channel die. At rest the waiters in the line look every
+/// 3 s.
 const LIMIT_OF_ALL: Duration = ms(4_500);
 
 /// Processes that all want one lock, and a client that observes them.
@@ -100,8 +101,8 @@ fn a_queue_survives_two_hundred_kills() {
         (0, Duration::ZERO, Duration::ZERO, 0);
     while killed < KILLS {
         let queue = crowd.fill();
-        // The holder, a waiter, the holder and the first waiter, which would notice first, or all members on the lock
-        // channel.
+        // The holder, a waiter, the holder and the first waiter, which would notice first, or all
+        // members on the lock channel.
         let mut victims = match dice.below(5) {
             0 | 1 => vec![0],
             2 => vec![1 + dice.index(CROWD - 1)],
@@ -134,11 +135,13 @@ fn a_queue_survives_two_hundred_kills() {
 
 #[test]
 fn the_first_waiter_that_survives_follows_a_killed_holder() {
-    // The number of queues, the waiters of each, the milliseconds in which they come to rest, and how many die with the holder.
+    // The number of queues, the waiters of each, the milliseconds in which they come to rest, and
+    // how many die with the holder.
     for (count, waiters, rest, killed, limit) in [
         (1, 1, 0, 0, LIMIT),
         (1, 3, 5_000, 1, LIMIT_OF_TWO),
-        // The waiters in the line notice at different times that the lock channel is empty. The first one comes all the same.
+        // The waiters in the line notice at different times that the lock channel is empty. The
+        // first one comes all the same.
         (6, 5, 4_000, 2, LIMIT_OF_ALL),
     ] {
         let mut queues: Vec<_> = (0..count).map(|_| Queue::with(waiters, PATIENT)).collect();

@@ -1,4 +1,5 @@
-//! Members that crash, stop or are cut off, and invalid messages. Rivals never hold together, and the others go on.
+//! Members that crash, stop or are cut off, and invalid messages. Rivals never hold together, and
+//! the others go on.
 
 mod crash;
 #[cfg(feature = "all-tests")]

@@ -51,7 +51,8 @@ impl Queue {
         std::iter::once(&self.holder).chain(&self.waiters)
     }
 
-    /// Checks that these waiters get the lock in this order and alone, and that no member is left when they have released it.
+    /// Checks that these waiters get the lock in this order and alone, and that no member is left
+    /// when they have released it.
     pub fn serve(&mut self, order: impl IntoIterator<Item = usize>) {
         for number in order {
             self.waiters[number].await_line("got x", LONG);

@@ -23,10 +23,12 @@ enum Comes {
     After(&'static str),
 }
 
-/// `docs/choosing.md` promises the times for an `unavailable_timeout`. Their upper bounds have 2 s of slack.
+/// `docs/choosing.md` promises the times for an `unavailable_timeout`. Their upper bounds have 2 s
+/// of slack.
 #[test]
 fn a_stopped_holder_is_reaped_in_the_documented_time_and_told_later() {
-    // The options of both, the waiter, the time until its grant, and the least time for which the holder is stopped.
+    // The options of both, the waiter, the time until its grant, and the least time for which the
+    // holder is stopped.
     let rows: [(&[&str], _, _, _); 6] = [
         (&[], Comes::After("x 20000"), (PASSED.start, PASSED.end), 0),
         (&[], Comes::JustBefore, (ms(0), ms(6_000)), 10_000),

@@ -26,12 +26,14 @@ enum Victim {
 const DEFAULT: &[&str] = &[];
 /// Such members do not reap each other in a short pause.
 const PATIENT: &[&str] = &["unavailable_ms=5000"];
-/// A health check has 1 s to come back, so a long pause of the server would cost a checked holder the lock.
+/// A health check has 1 s to come back, so a long pause of the server would cost a checked holder
+/// the lock.
 const UNCHECKED: &[&str] = &["health_ms=0"];
 const EVERY_SECOND: &[&str] = &["health_ms=1000"];
 const EVERY_TWO_SECONDS: &[&str] = &["health_ms=2000"];
 
-/// The victim; the milliseconds of each pause, and those after it; the options of the holder, and those of each waiter.
+/// The victim; the milliseconds of each pause, and those after it; the options of the holder, and
+/// those of each waiter.
 type Row = (Victim, &'static [(u64, u64)], &'static [&'static [&'static str]]);
 
 const HARMLESS: [Row; 14] = [

@@ -58,8 +58,8 @@ impl Clock {
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
         ];
         let mut worker = Worker::spawn_under(&["env"], url, name, settings, &environment);
-        // A killed worker would leave the shared memory of libfaketime behind. Once the worker answers, nobody needs the
-        // names of that memory.
+        // A killed worker would leave the shared memory of libfaketime behind. Once the worker
+        // answers, nobody needs the names of that memory.
         worker.tell("clock");
         worker.line(LONG).expect("the worker does not start");
         for kind in ["faketime_shm_", "sem.faketime_sem_"] {

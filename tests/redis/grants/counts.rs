@@ -1,5 +1,5 @@
-//! Exclusion at every size of a crowd. Valkey 9 counts too high at some sizes, so `./dev test` also runs these tests
-//! there.
+//! Exclusion at every size of a crowd. Valkey 9 counts too high at some sizes, so `./dev test` also
+//! runs these tests there.
 
 use portalock::{Lock, LockOptions, Mode, Status, Wait};
 
@@ -29,7 +29,8 @@ fn gather(server: &Server, mode: Mode) -> Crowd {
             assert_eq!(holders, 1, "with {count} waiters");
             waiters == count
         }));
-        // In this time the earlier waiters count the members again, which must not give one of them the lock.
+        // In this time the earlier waiters count the members again, which must not give one of them
+        // the lock.
         std::thread::sleep(ms(30));
         assert!(crowd.locks.iter().all(|lock| !lock.is_held()), "with {count} waiters");
     }

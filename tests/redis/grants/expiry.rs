@@ -1,4 +1,5 @@
-//! No key that should expire is ever without an expiry: not between two commands, and not after half a script.
+//! No key that should expire is ever without an expiry: not between two commands, and not after
+//! half a script.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -68,7 +69,8 @@ fn a_client_may_die_after_any_command() {
         let mut in_transaction = false;
         while let Ok(command) = parser.parse_value(&mut rest) {
             let words: Vec<String> = redis::from_redis_value(command).unwrap();
-            // The doctor discards its transaction. The others would change the connection, and write no key.
+            // The doctor discards its transaction. The others would change the connection, and
+            // write no key.
             let name = words[0].as_str();
             in_transaction = name == "MULTI" || in_transaction && name != "DISCARD";
             if in_transaction || ["HELLO", "SUBSCRIBE", "UNSUBSCRIBE", "CLIENT"].contains(&name) {

@@ -1,4 +1,5 @@
-//! Who gets the lock and when: exclusion and order, and the fencing tokens and periods that come with a grant.
+//! Who gets the lock and when: exclusion and order, and the fencing tokens and periods that come
+//! with a grant.
 
 #[cfg(feature = "all-tests")]
 mod clocks;

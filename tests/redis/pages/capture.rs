@@ -1,5 +1,5 @@
-//! Captures the hand-over of `docs/internals/hand-over.md` again: the traffic between two members and a real
-//! server, and the order in which the server runs the commands.
+//! Captures the hand-over of `docs/internals/hand-over.md` again: the traffic between two members
+//! and a real server, and the order in which the server runs the commands.
 
 use crate::pages::hand_over::{Recording, named_channels, record};
 use crate::support::proxy::Direction;

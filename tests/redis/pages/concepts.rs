@@ -19,7 +19,8 @@ fn short(message: &str) -> &str {
     found.map_or(message, |word| word.rsplit('"').nth(1).unwrap())
 }
 
-/// A line of the monitor as the page shows it. `None` if no member sent it, or if it asks for the role.
+/// A line of the monitor as the page shows it. `None` if no member sent it, or if it asks for the
+/// role.
 fn line(
     said: &str,
     members: &mut Vec<(String, &'static str)>,

@@ -1,7 +1,8 @@
-//! Records the hand-over that two pages show: Ann holds, Bob waits, Ann releases, and Bob gets the lock and releases it.
+//! Records the hand-over that two pages show: Ann holds, Bob waits, Ann releases, and Bob gets the
+//! lock and releases it.
 //!
-//! The traffic is the same in each run. The members have times so long that they check nothing again, and Bob's proxy decides
-//! when he gets his answers.
+//! The traffic is the same in each run. The members have times so long that they check nothing
+//! again, and Bob's proxy decides when he gets his answers.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
@@ -14,7 +15,8 @@ use crate::support::proxy::{Direction, Proxy};
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms};
 
-/// A member pings again after four times the round trip of its join. So the reply to Bob's join is this late.
+/// A member pings again after four times the round trip of its join. So the reply to Bob's join is
+/// this late.
 const ROUND_TRIP: Duration = ms(1_500);
 const NEVER: Duration = Duration::from_secs(3_600);
 
@@ -116,7 +118,8 @@ fn has(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|part| part == text.as_bytes())
 }
 
-/// A member has one count under way at a time. So Bob counts once: after Ann's answer, and before she leaves.
+/// A member has one count under way at a time. So Bob counts once: after Ann's answer, and before
+/// she leaves.
 fn gate_of_waiter(sent: &[u8]) -> Gate {
     if !has(sent, "NUMSUB") {
         Gate::Open

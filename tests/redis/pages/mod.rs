@@ -1,4 +1,5 @@
-//! Numbers, traffic and procedures on the pages in `docs`, compared with what happens at a real server.
+//! Numbers, traffic and procedures on the pages in `docs`, compared with what happens at a real
+//! server.
 
 mod capture;
 mod choosing;

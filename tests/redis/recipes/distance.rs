@@ -36,7 +36,8 @@ fn single_attempts_get_all_permits_that_are_free() {
     assert_eq!(refused, [Status::Locked; 2]);
 }
 
-/// One after the other, they would take three round trips each. Side by side they take about 30 in all, as chance has it.
+/// One after the other, they would take three round trips each. Side by side they take about 30 in
+/// all, as chance has it.
 #[test]
 fn a_crowd_takes_free_permits_side_by_side() {
     needs!(Resp3);
@@ -85,7 +86,8 @@ fn of_equal_sets_that_do_not_wait_one_is_granted() {
     assert_eq!(sets.iter().filter(|set| set.is_held()).count(), 1);
 }
 
-/// One set has `x`, and the other has `y` out of turn. Each hears that the other holds before any of them lets go.
+/// One set has `x`, and the other has `y` out of turn. Each hears that the other holds before any
+/// of them lets go.
 #[test]
 fn of_two_sets_that_refuse_each_other_one_is_granted() {
     let server = Server::with(&[]);

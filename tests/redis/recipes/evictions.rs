@@ -55,7 +55,8 @@ fn evict_from_afar(parameters: &str) {
     let holder = held(client(&url).lock("job", options("far")));
     let (losses, begun) = (watch(&holder), Instant::now());
     assert_eq!(client(&url).evict("job", LONG).unwrap().holders.len(), 1);
-    // On a slow machine the witness may come too late, and the operator ends the holder's connection instead.
+    // On a slow machine the witness may come too late, and the operator ends the holder's
+    // connection instead.
     let reason = losses.recv_timeout(LONG).unwrap().1.reason;
     assert!(reason == LossReason::Evicted || !is_exact(), "{reason:?}");
     assert_eq!(status(holder.check()), Status::Lost);

@@ -1,4 +1,5 @@
-//! Semaphores, lock sets, elections, the list and evictions. `tests/command/recipes.rs` has them with processes.
+//! Semaphores, lock sets, elections, the list and evictions. `tests/command/recipes.rs` has them
+//! with processes.
 
 mod distance;
 mod elections;
@@ -42,7 +43,8 @@ fn waiting(lock: portalock::Result<Lock>) -> Lock {
     lock
 }
 
-/// The number of permits, the slots in use, and the number of waiters. `permits` and `list` have to agree on them.
+/// The number of permits, the slots in use, and the number of waiters. `permits` and `list` have to
+/// agree on them.
 fn await_view(client: &Client, name: &str, total: u32, slots: &[u32], waiters: usize) {
     let view = || {
         let (found, listed) =
@@ -212,7 +214,8 @@ fn the_largest_semaphore_and_the_largest_set_work() {
     let server = Server::start();
     let own = crate::sharing_client(&server.url());
     let names: Vec<_> = (0..256).map(|slot| format!("gpu-permit-{slot}")).collect();
-    // Without optimisation, so many locks can keep the keep-alive thread of a busy machine for seconds.
+    // Without optimisation, so many locks can keep the keep-alive thread of a busy machine for
+    // seconds.
     let patient = LockOptions::new().fencing(true).session_timeout(LONG * 3).unwrap().clone();
     let first = |count| {
         let names = names[..count].iter().map(|name| (name, Mode::Exclusive));

@@ -1,4 +1,5 @@
-//! The list, and the members of a semaphore, at a distance, with silent members, and in large numbers.
+//! The list, and the members of a semaphore, at a distance, with silent members, and in large
+//! numbers.
 
 use portalock::{LockOptions, Status};
 
@@ -22,7 +23,8 @@ fn a_far_holder_of_a_permit_is_shown_and_a_paused_one_is_not_taken_for_gone() {
     assert_eq!((listed.permits, listed.holders.len(), listed.silent), (Some(2), 0, 1));
 }
 
-/// The questions about the hidden locks are more than a connection may have unwritten. The others need several batches.
+/// The questions about the hidden locks are more than a connection may have unwritten. The others
+/// need several batches.
 #[test]
 fn a_long_list_is_complete() {
     needs!(ChannelRules);

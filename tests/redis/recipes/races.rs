@@ -150,8 +150,9 @@ fn another_number_of_permits_is_noticed_between_the_lobby_and_the_gate() {
     });
 }
 
-/// A foreign member makes the readers of the size lock back off, after they have counted the sizes. The client with another number
-/// comes while they are away, and sees nobody. The second lock object never joins itself: it follows the first one.
+/// A foreign member makes the readers of the size lock back off, after they have counted the sizes.
+/// The client with another number comes while they are away, and sees nobody. The second lock
+/// object never joins itself: it follows the first one.
 #[test]
 fn another_number_of_permits_is_noticed_after_a_rejoin() {
     const SIZE: &str = "gpu-permits-4";

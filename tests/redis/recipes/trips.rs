@@ -1,4 +1,5 @@
-//! Which commands of a recipe share a round trip. The network keeps a client from taking one more, so no time is measured.
+//! Which commands of a recipe share a round trip. The network keeps a client from taking one more,
+//! so no time is measured.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -18,8 +19,8 @@ fn patient() -> LockOptions {
     options
 }
 
-/// Asserts that `is_done` becomes true by the round trip that sends all these texts. No reply arrives between the first of them
-/// and the last, and no command after the last.
+/// Asserts that `is_done` becomes true by the round trip that sends all these texts. No reply
+/// arrives between the first of them and the last, and no command after the last.
 fn ends_with_one_trip(
     network: &Network,
     texts: &[&'static str],

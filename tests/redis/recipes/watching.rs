@@ -50,7 +50,8 @@ fn a_paused_leader_stays_for_those_who_know_it_and_is_unclear_to_others() {
     let early = own.watch_leader("boss").unwrap();
     assert_eq!(next_label(&early).as_deref(), Some("paused"));
     proxy.hold();
-    // The watches of a client share their questions. The late one must not meet a question that the leader has still answered.
+    // The watches of a client share their questions. The late one must not meet a question that the
+    // leader has still answered.
     let begun = Instant::now();
     let mut commands = monitor(&server).take_while(|_| begun.elapsed() < LONG);
     assert!(commands.any(|line| line.contains("response_channel")), "the watch does not ask");

@@ -191,7 +191,8 @@ fn the_entries_of_dead_readers_end_although_others_go_on_reading() {
     ]);
     let _alive = reader(&client(&server.url()));
     let entries = || server.run::<u64>(&["HLEN", "job-lock-hold-shared"]);
-    // On a server without RESP3, a client's first attempt fails after its claim. That entry is removed in the background.
+    // On a server without RESP3, a client's first attempt fails after its claim. That entry is
+    // removed in the background.
     assert!(wait_until(LONG, || entries() == 102), "{}", entries());
     proxy.hold();
     reset(&server, &dead[0]);

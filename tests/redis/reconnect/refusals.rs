@@ -53,7 +53,8 @@ fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
     assert!(has_returned(&own, 1));
     holder.release_wait(LONG).unwrap();
     assert_eq!(dangers(&url), []);
-    // The rules leave out `CLIENT SETINFO` and the questions of a RESP2 login, which are optional. Redis 6 logs no subcommand.
+    // The rules leave out `CLIENT SETINFO` and the questions of a RESP2 login, which are optional.
+    // Redis 6 logs no subcommand.
     let mut refused: Vec<Vec<redis::Value>> = server.run(&["ACL", "LOG"]);
     let optional = ["client", "client|setinfo", "ping", "role", "cluster|info"]
         .map(|name| redis::Value::BulkString(name.into()));

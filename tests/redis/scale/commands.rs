@@ -11,7 +11,8 @@ use crate::{LONG, client, ms, seldom_checked_lock, soon};
 
 const NAME: &str = "counted";
 
-/// The commands that `work` causes, without those of the test's own connections. `eval` stands for all scripts.
+/// The commands that `work` causes, without those of the test's own connections. `eval` stands for
+/// all scripts.
 fn caused(server: &Server, work: impl FnOnce()) -> BTreeMap<String, u64> {
     let before = server.command_counts();
     work();
@@ -29,7 +30,8 @@ fn caused(server: &Server, work: impl FnOnce()) -> BTreeMap<String, u64> {
     caused
 }
 
-/// Returns the commands during a sleep, and for how many seconds they were counted. A busy machine prolongs the sleep.
+/// Returns the commands during a sleep, and for how many seconds they were counted. A busy machine
+/// prolongs the sleep.
 fn caused_in(server: &Server, seconds: u64) -> (BTreeMap<String, u64>, u64) {
     let begun = Instant::now();
     let caused = caused(server, || std::thread::sleep(ms(seconds * 1_000)));
@@ -128,8 +130,8 @@ fn a_queue_needs_no_client_list_and_few_calls() {
     assert!(caused.get("client|list").copied().unwrap_or(0) <= 2 * repeats, "{caused:?}");
     // A lone waiter in the line looks at most every 40 ms.
     let of_line = tickets * if is_exact() { 7 } else { 7 + took / 40 };
-    // Each waiter calls when it leaves. One with a ticket draws it by a script, calls when it enters the line
-    // and when it joins, and may look a few times.
+    // Each waiter calls when it leaves. One with a ticket draws it by a script, calls when it
+    // enters the line and when it joins, and may look a few times.
     assert!((4..=4 + of_line).contains(&caused["eval"]), "{caused:?}");
     // Four members ping, and at most four others answer each ping. Five members leave. One with a
     // ticket sends `left` once more, is called, and may ask for a sign of life.
@@ -169,7 +171,8 @@ fn caused_at_rest(waiters: usize) -> (BTreeMap<String, u64>, u64) {
             scope.spawn(|| lock.acquire(Wait::Forever).unwrap_err());
             server.await_waiters(NAME, number as u64);
         }
-        // The longer a waiter has waited, the less often it asks. The limits are for the time after these seconds.
+        // The longer a waiter has waited, the less often it asks. The limits are for the time after
+        // these seconds.
         std::thread::sleep(ms(4_000));
         let caused = caused_in(&server, 5);
         // Close the holder last. Otherwise the next waiter would get the lock before it is closed.
@@ -185,13 +188,14 @@ fn times(seconds: u64) -> u64 {
     seconds + 1
 }
 
-/// The first waiter counts 50 times a second, and once with each ping. The three behind it seldom count.
+/// The first waiter counts 50 times a second, and once with each ping. The three behind it seldom
+/// count.
 fn most_counts(seconds: u64) -> u64 {
     50 * seconds + 4 * times(seconds)
 }
 
-/// The first waiter pings once a second, and the four other members answer. Each makes one health check.
-/// On a busy machine answers are late, and then each of the four waiters may ping.
+/// The first waiter pings once a second, and the four other members answer. Each makes one health
+/// check. On a busy machine answers are late, and then each of the four waiters may ping.
 fn most_messages(seconds: u64) -> u64 {
     let pinging = if is_exact() { 1 } else { 4 };
     pinging * 5 * times(seconds) + 5
@@ -205,7 +209,8 @@ fn a_waiter_on_a_seat_sends_one_message_a_second() {
     assert_eq!(caused.get("eval"), None, "{caused:?}");
 }
 
-/// The times are random, so these are the limits for the shortest ones. `scale::crowds::costs` has the mean.
+/// The times are random, so these are the limits for the shortest ones. `scale::crowds::costs` has
+/// the mean.
 #[test]
 fn a_waiter_in_the_line_looks_and_asks_at_most_once_a_second() {
     let in_line = 3;

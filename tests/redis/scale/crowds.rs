@@ -38,11 +38,12 @@ fn meter(server: &Server) -> Meter {
     Meter::new(server.connection())
 }
 
-/// The commands that a queue may cause by waiting for so many seconds, which a busy machine adds to any step.
-/// An exact run allows none.
+/// The commands that a queue may cause by waiting for so many seconds, which a busy machine adds to
+/// any step. An exact run allows none.
 ///
-/// The waiters with seats count up to 100 times a second, and a short line looks 50 times a second, with two commands.
-/// A waiter in a long line looks less than twice a second. See `docs/internals/timing.md`, 4.6 and 4.8.
+/// The waiters with seats count up to 100 times a second, and a short line looks 50 times a second,
+/// with two commands. A waiter in a long line looks less than twice a second. See
+/// `docs/internals/timing.md`, 4.6 and 4.8.
 fn cost_of_waiting(waiters: usize, seconds: f64) -> f64 {
     if is_exact() { 0.0 } else { (200.0 + 4.0 * waiters as f64) * seconds }
 }

@@ -92,8 +92,8 @@ fn standbys_that_have_met_the_holder_need_no_full_list() {
         assert!(
             wait_until(LONG, || names().all(|name| census(&scene.server.url(), &name) == (1, 1)))
         );
-        // On a busy machine a first pong can be late, so that a waiter wants a list. A client sends at most one a second, so that
-        // list can come this much later.
+        // On a busy machine a first pong can be late, so that a waiter wants a list. A client sends
+        // at most one a second, so that list can come this much later.
         std::thread::sleep(ms(1_000));
         let begun = Instant::now();
         scene.lists.store(0, SeqCst);

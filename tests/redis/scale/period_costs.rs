@@ -1,4 +1,5 @@
-//! What periods cost the server: the connections of their holders, and the commands of their waiters.
+//! What periods cost the server: the connections of their holders, and the commands of their
+//! waiters.
 
 use std::time::{Duration, Instant};
 
@@ -80,7 +81,8 @@ fn without_lingering_a_lock_stays_only_if_the_server_refuses_its_period() {
     assert_eq!(status(lock(&own, "stored").try_acquire()), Status::Locked);
 }
 
-/// At the rate of a holder that is away, it would be 45 looks in a second, and with `reconnect` as many claims.
+/// At the rate of a holder that is away, it would be 45 looks in a second, and with `reconnect` as
+/// many claims.
 #[test]
 fn a_waiter_behind_a_period_asks_seldom_and_still_sees_an_eviction() {
     let server = settled();

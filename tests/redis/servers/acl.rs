@@ -79,7 +79,8 @@ impl Setup {
         format!("redis://{user}:secret@127.0.0.1:{}", server.port())
     }
 
-    /// The timeout of a step that runs into it if the user lacks one of these rules, and has to succeed otherwise.
+    /// The timeout of a step that runs into it if the user lacks one of these rules, and has to
+    /// succeed otherwise.
     fn timeout(&self, time: u64, needed: &[&str]) -> Wait {
         let has_all = needed.iter().all(|rule| self.rules.iter().any(|own| own == rule));
         Wait::For(if has_all { at_most(ms(time)) } else { ms(time) })
@@ -230,8 +231,8 @@ fn names_rule(said: &str, rule: &str) -> bool {
     named.is_some_and(|(_, rest)| rest.ends_with(&format!("{end})")))
 }
 
-/// The steps that fail for a user with these rules, by status, as in the table of effects. Also checks
-/// that the table knows each message, and that the message names the lacking rule.
+/// The steps that fail for a user with these rules, by status, as in the table of effects. Also
+/// checks that the table knows each message, and that the message names the lacking rule.
 fn failed_steps(words: &[&str], lacking: Option<&str>) -> Vec<(String, Vec<&'static str>)> {
     let mut found: Vec<(String, Vec<_>)> = Vec::new();
     for (step, outcome) in Setup::new(words).try_everything() {

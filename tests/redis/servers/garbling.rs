@@ -1,4 +1,5 @@
-//! Locks on a server that garbles the messages that a RESP3 connection publishes to itself, as Valkey 9 does with many I/O threads.
+//! Locks on a server that garbles the messages that a RESP3 connection publishes to itself, as
+//! Valkey 9 does with many I/O threads.
 
 use log::Level;
 use portalock::{Client, LockOptions, Status};

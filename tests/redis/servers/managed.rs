@@ -64,7 +64,8 @@ fn locks_work_without_the_commands_that_providers_deny() {
     assert!(found.iter().all(is_expected), "{found:?}");
 }
 
-/// Returns the URL of a proxy that ends connections after some time without data, as a load balancer does.
+/// Returns the URL of a proxy that ends connections after some time without data, as a load
+/// balancer does.
 fn with_idle_limit(server: &Server, limit: Duration) -> String {
     let latest = Arc::<Mutex<HashMap<usize, Instant>>>::default();
     let proxy = Proxy::editing(server.port(), move |piece| {
@@ -255,7 +256,8 @@ fn a_silent_address_family_costs_one_second() {
     assert!(waits.iter().any(|wait| *wait >= ms(900)), "no packet was dropped: {waits:?}");
 }
 
-/// Waiters would take the name of an earlier member for a silent one, and end the connection of a holder.
+/// Waiters would take the name of an earlier member for a silent one, and end the connection of a
+/// holder.
 #[test]
 fn no_holder_keeps_the_name_of_an_earlier_member_if_the_server_begins_to_refuse_names() {
     needs!(Users);

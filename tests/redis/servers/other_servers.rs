@@ -1,4 +1,5 @@
-//! Dragonfly, Garnet, KeyDB and Kvrocks. A proxy in front of a real server imitates where they differ.
+//! Dragonfly, Garnet, KeyDB and Kvrocks. A proxy in front of a real server imitates where they
+//! differ.
 
 use portalock::{Severity, Status, Wait};
 
@@ -31,7 +32,8 @@ fn named(product: &str) -> Change {
     word("proto", &format!("{product}_version"))
 }
 
-/// Another reader seems to join between the count of the members and that of the readers: both are 2.
+/// Another reader seems to join between the count of the members and that of the readers: both
+/// are 2.
 #[test]
 fn readers_never_hold_beside_a_writer_if_counts_are_from_different_moments() {
     needs!(Hello);
@@ -80,7 +82,8 @@ fn the_doctor_knows_an_untested_server_without_info() {
     }
 }
 
-/// Kvrocks refuses the filter in `CLIENT LIST`. Dragonfly refuses it in both commands, but there the library leaves it out.
+/// Kvrocks refuses the filter in `CLIENT LIST`. Dragonfly refuses it in both commands, but there
+/// the library leaves it out.
 #[test]
 fn the_doctor_reports_a_refusal_of_the_form_that_the_library_sends() {
     needs!(Hello);

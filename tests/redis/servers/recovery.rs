@@ -25,7 +25,8 @@ fn assert_fails(lock: &Lock, span: u64, expected: Status, word: &str) {
     assert!(!lock.is_held());
 }
 
-/// Acquires while the server has a fault. The fault lasts for `trouble` after the acquire has met it, and then `end` ends it.
+/// Acquires while the server has a fault. The fault lasts for `trouble` after the acquire has met
+/// it, and then `end` ends it.
 fn outlast(client: &Client, lock: &Lock, trouble: Duration, end: impl FnOnce()) {
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {
@@ -61,7 +62,8 @@ fn idle_clients_do_not_notice_a_restart() {
                 lock.release_wait(LONG).unwrap();
             }
             server.restart();
-            // A dead connection does not count as the one attempt, neither for a used lock nor for a new one.
+            // A dead connection does not count as the one attempt, neither for a used lock nor for
+            // a new one.
             locks[0] = lock(&client, "jobs");
             let begun = Instant::now();
             for lock in &locks {
@@ -153,7 +155,8 @@ fn an_answer_that_a_busy_server_refuses_costs_no_lock() {
     let await_reply = |text: &str| while !replies.recv_timeout(LONG).expect(text).contains(text) {};
     let mut holder = Worker::spawn_with(&proxy.url(), "jobs", &["health_ms=0"]);
     holder.expect("x", "got x");
-    // The proxy reads no further than the first piece that it holds back, so that piece has to be the ping.
+    // The proxy reads no further than the first piece that it holds back, so that piece has to be
+    // the ping.
     holder.expect("flush", "flushed");
     proxy.hold();
     let mut waiter = Worker::spawn(&server.url(), "jobs");
@@ -282,7 +285,8 @@ fn a_client_pause_below_the_deadline_costs_no_lock() {
     }
 }
 
-/// Returns the URL of a proxy that ends its first connection with the reply to the join of the lock "last".
+/// Returns the URL of a proxy that ends its first connection with the reply to the join of the lock
+/// "last".
 fn ending_with_a_join(server: &Server) -> String {
     let proxy = Proxy::editing(server.port(), |piece| {
         if piece.connection == 0 && piece.is_reply() && piece.has("last") {
@@ -295,7 +299,8 @@ fn ending_with_a_join(server: &Server) -> String {
     proxy.url()
 }
 
-/// A connection that ends with the reply to a join holds no lock. New and used connections read the reply in different ways.
+/// A connection that ends with the reply to a join holds no lock. New and used connections read the
+/// reply in different ways.
 #[test]
 fn a_join_whose_connection_has_ended_is_not_granted() {
     let server = Server::start();

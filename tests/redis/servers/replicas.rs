@@ -8,7 +8,8 @@ use crate::support::worker::Worker;
 use crate::support::{Server, skip, wait_until};
 use crate::{LONG, checked_lock, client, failure, lock, lone_lock, ms, sharing_client, wait};
 
-/// Gives the server the documented user without these rules. Returns its URL, or `None` if the server has no users.
+/// Gives the server the documented user without these rules. Returns its URL, or `None` if the
+/// server has no users.
 fn user_without(server: &Server, left_out: &[&str]) -> Option<String> {
     let file = include_str!("../../rules/server.acl");
     let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock ")).unwrap();
@@ -20,8 +21,9 @@ fn user_without(server: &Server, left_out: &[&str]) -> Option<String> {
     })
 }
 
-/// Runs a case with each way to ask for the role: `HELLO 3`, `HELLO 2` and `ROLE`. It also runs for a user without
-/// `+hello` and `+role`, to whom servers before Redis 6.2.2 answer none of these questions.
+/// Runs a case with each way to ask for the role: `HELLO 3`, `HELLO 2` and `ROLE`. It also runs for
+/// a user without `+hello` and `+role`, to whom servers before Redis 6.2.2 answer none of these
+/// questions.
 fn with_each_question(case: impl Fn(&Server, &str) + Sync) {
     let ways = [
         (Server::start as fn() -> Server, ""),

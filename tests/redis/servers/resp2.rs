@@ -61,8 +61,8 @@ fn a_single_attempt_detects_resp2_and_succeeds() {
     assert_eq!((found.len(), found[0].state), (1, State::Held));
 }
 
-/// The try with RESP3 leaves a reservation, which another connection removes while the acquire goes on. Returns a URL by
-/// which each such removal waits for `delay`, and the news of its arrival.
+/// The try with RESP3 leaves a reservation, which another connection removes while the acquire goes
+/// on. Returns a URL by which each such removal waits for `delay`, and the news of its arrival.
 fn with_slow_removals(
     server: &Server,
     delay: impl Fn() + Clone + Send + 'static,
@@ -307,7 +307,8 @@ fn a_release_behind_a_pong_goes_on_as_soon_as_the_pong_is_answered() {
         }
     });
     let holder = lone_lock(&format!("{}?protocol=resp2", proxy.url()), "jobs");
-    // Without polling, a timer would continue the release after 250 ms. A busy machine can delay some rounds as much.
+    // Without polling, a timer would continue the release after 250 ms. A busy machine can delay
+    // some rounds as much.
     let is_before_the_timer = |_| {
         holder.acquire(Wait::For(LONG)).unwrap();
         let pinged = Instant::now();

@@ -35,8 +35,8 @@ fn an_acquire_waits_for_an_endless_script_and_names_it() {
 #[test]
 fn a_loading_server_grants_locks_and_delays_tokens() {
     needs!(SlowLoading);
-    // It takes some seconds to load all keys. The server serves its clients after every 1024 keys, and with
-    // I/O threads a reply takes several such rounds.
+    // It takes some seconds to load all keys. The server serves its clients after every 1024 keys,
+    // and with I/O threads a reply takes several such rounds.
     let mut server = Server::with(&[("appendonly", "yes"), ("key-load-delay", "40")]);
     let fill = "for i = 1, 50000 do redis.call('SET', 'key' .. i, i) end";
     server.run::<()>(&["EVAL", fill, "0"]);

@@ -55,10 +55,11 @@ fn refusal(client: &Client) -> String {
     acquire.to_string()
 }
 
-/// Makes a self-signed certificate of X.509 version 1, which rcgen cannot. Returns its file and that of its key. They replace those
-/// of the previous call.
+/// Makes a self-signed certificate of X.509 version 1, which rcgen cannot. Returns its file and
+/// that of its key. They replace those of the previous call.
 fn of_version_1(authority: &Authority, curve: &str) -> (PathBuf, PathBuf) {
-    // Since OpenSSL 3.2, version 1 needs an option. Before that, it is the version without extensions.
+    // Since OpenSSL 3.2, version 1 needs an option. Before that, it is the version without
+    // extensions.
     let request = format!(
         "openssl req -x509 -config /dev/null -subj /CN=own -nodes -keyout own.key -out own.pem \
          -newkey ec -pkeyopt ec_paramgen_curve:{curve}"

@@ -14,7 +14,8 @@ use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, lone_lock, ms, soon, status, wait};
 
-/// Returns the URL of a proxy that splits replies into parts of up to `most` bytes, with short pauses after some of them.
+/// Returns the URL of a proxy that splits replies into parts of up to `most` bytes, with short
+/// pauses after some of them.
 fn in_pieces(server: &Server, most: usize, mut dice: Dice) -> String {
     let proxy = Proxy::editing(server.port(), move |piece| {
         if piece.is_request() {
@@ -80,7 +81,8 @@ fn a_huge_message_in_pieces_costs_no_lock() {
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| waiter.acquire(wait(20_000)));
         server.await_waiters("jobs", 1);
-        // The waiter follows the events. With RESP2 the holder may too, if it has met its own first connection.
+        // The waiter follows the events. With RESP2 the holder may too, if it has met its own first
+        // connection.
         for (channel, followers) in [("jobs", 2), ("jobs-lock-events", 1)] {
             let receivers: u64 = server.run(&["PUBLISH", channel, &"x\r\n".repeat(1 << 19)]);
             assert!(receivers >= followers, "{channel}: {receivers}");

@@ -1,4 +1,5 @@
-//! C, C++, Go and Rust. Each block is built with the library and run. A fragment first becomes a whole program.
+//! C, C++, Go and Rust. Each block is built with the library and run. A fragment first becomes a
+//! whole program.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,8 @@ fn write(dir: &Path, name: &str, text: &str) -> PathBuf {
     path
 }
 
-/// Puts the statements of a fragment into a frame: a program that makes the names which they use, and fails if they fail.
+/// Puts the statements of a fragment into a frame: a program that makes the names which they use,
+/// and fails if they fail.
 fn fill(frame: &str, server: &Server, statements: &str) -> String {
     frame.replace("@URL@", &server.tcp_url()).replace("@STATEMENTS@", statements)
 }
@@ -145,7 +147,8 @@ fn cpp_blocks_compile_and_run() {
 const GO_PACKAGES: [&str; 9] =
     ["context", "errors", "fmt", "log", "os", "os/signal", "sync", "syscall", "time"];
 
-/// A fragment goes into the frame. Only the imports that it uses are added, because Go refuses others.
+/// A fragment goes into the frame. Only the imports that it uses are added, because Go refuses
+/// others.
 fn go_source(server: &Server, block: &Block) -> String {
     let text = at(server, block);
     if text.contains("package main") {

@@ -100,7 +100,8 @@ fn the_server_accepts_the_acl_blocks() {
 
 // --- CMake ----------------------------------------------------------------------------------------
 
-/// An installation as cargo-c lays it out. tests/repository/install.rs checks the one that CMake makes.
+/// An installation as cargo-c lays it out. tests/repository/install.rs checks the one that CMake
+/// makes.
 fn installed(dir: &Path) -> PathBuf {
     let prefix = dir.join("prefix");
     for folder in ["lib", "share/portalock"] {
@@ -120,7 +121,8 @@ fn installed(dir: &Path) -> PathBuf {
     prefix
 }
 
-/// Configures a project that contains the fragment, the program `my_program` and the folder of the sources.
+/// Configures a project that contains the fragment, the program `my_program` and the folder of the
+/// sources.
 fn configure_cmake(block: &Block) -> TempDir {
     let dir = TempDir::new().unwrap();
     let prefix = installed(dir.path());

@@ -2,7 +2,8 @@
 
 use super::markdown::{Page, pages};
 
-/// "Line" and "call" also have ordinary meanings, so only their phrases are here. "Release notes" is allowed.
+/// "Line" and "call" also have ordinary meanings, so only their phrases are here. "Release notes"
+/// is allowed.
 const INTERNAL: [&str; 12] = [
     "seat",
     "ticket",

@@ -13,7 +13,8 @@ pub const SERVER: &str = "redis://127.0.0.1:6379";
 /// Longer than a build takes on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
 
-/// The text of a block with the URL of the test's server. Panics if the text names any other server.
+/// The text of a block with the URL of the test's server. Panics if the text names any other
+/// server.
 pub fn at(server: &Server, block: &Block) -> String {
     let others = block.body.replace(SERVER, "");
     let is_alone = !others.contains("redis://") && !others.contains("unix://");

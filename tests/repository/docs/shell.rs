@@ -1,4 +1,5 @@
-//! The examples in docs/command.md. Each runs in a folder of its own, with stand-ins for the user's programs.
+//! The examples in docs/command.md. Each runs in a folder of its own, with stand-ins for the user's
+//! programs.
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -17,8 +18,9 @@ const MISSING: [&str; 2] = ["terraform", "unicorn"];
 /// The URL of the server that the example for tests starts. The test's server takes its place.
 const TEMPORARY_SERVER: &str = "redis://127.0.0.1:6390";
 
-/// Stands in for a job. It refuses an empty argument, which is what a variable gives that the run has not set. It works
-/// while the file `busy` exists, so it also ends when a failed test removes the folder.
+/// Stands in for a job. It refuses an empty argument, which is what a variable gives that the run
+/// has not set. It works while the file `busy` exists, so it also ends when a failed test removes
+/// the folder.
 const JOB: &str = r#"#!/bin/sh -eu
 if [ -z "${PORTALOCK_NAME-}" ]; then
     # Outside a lock, only the pause of a loop that polls is expected.
@@ -78,7 +80,8 @@ fn write_program(path: &Path, text: &str) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// The blocks with commands. A synopsis is no example, and shows its options in brackets on its first line.
+/// The blocks with commands. A synopsis is no example, and shows its options in brackets on its
+/// first line.
 fn examples() -> Vec<Block> {
     let mut blocks = Page::read(Path::new(PAGE)).blocks();
     blocks.retain(|block| {
@@ -98,7 +101,8 @@ fn the_examples_of_the_command_run_their_jobs() {
         let example = Example::new(block);
         let mut commands = example.block.body.clone();
         if commands.contains("&\n") {
-            // A job in the background works until the example is over, and then its run has to succeed.
+            // A job in the background works until the example is over, and then its run has to
+            // succeed.
             commands = format!("touch busy\n{commands}rm busy\nwait $!\n");
         }
         let said = run_program(&example.block, &mut example.shell(&commands));

@@ -40,7 +40,8 @@ fn readme() -> String {
     std::fs::read_to_string(root().join("README.md")).unwrap()
 }
 
-/// Runs these lines in a folder with a finished `build` and with the two programs. Returns their output.
+/// Runs these lines in a folder with a finished `build` and with the two programs. Returns their
+/// output.
 fn follow(shell: &mut Command, lines: &[&str]) -> String {
     prefix();
     let _guard = lock_folders();

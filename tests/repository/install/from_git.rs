@@ -1,5 +1,5 @@
-//! Proves that Bundler and cargo can install from the URL of the repository. The builds are not optimised, and reuse the
-//! dependencies that are compiled for the tests.
+//! Proves that Bundler and cargo can install from the URL of the repository. The builds are not
+//! optimised, and reuse the dependencies that are compiled for the tests.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ use crate::support::Server;
 use crate::support::program::{library, root};
 
 const GLOB: &str = r#", glob: "bindings/ruby/*.gemspec""#;
-/// Without the dependencies of the tests, these packages have other features and are compiled again. Cargo.toml has them
-/// optimised, which takes long.
+/// Without the dependencies of the tests, these packages have other features and are compiled
+/// again. Cargo.toml has them optimised, which takes long.
 const CARGO_CONFIG: &str = "[profile.dev.package]
     memchr.opt-level = 0
     redis.opt-level = 0
@@ -49,7 +49,8 @@ impl Project {
         shell.args(["-ec", line]).current_dir(&self.dir).env("URL", &self.url).env("ROOT", root());
         shell.env("CARGO_TARGET_DIR", &self.target).env("CARGO_INCREMENTAL", "0");
         shell.env("PORTALOCK_BUILD_TYPE", "Debug");
-        // RubyGems would set this to the present time, and each new value compiles TLS and the library again.
+        // RubyGems would set this to the present time, and each new value compiles TLS and the
+        // library again.
         shell.env("SOURCE_DATE_EPOCH", "1577836800");
         shell
             .env("GEM_HOME", self.dir.path().join("gems"))
@@ -62,7 +63,8 @@ impl Project {
         shell
     }
 
-    /// Makes a crate that depends on the repository, with the versions and the profiles of the dependencies that are compiled.
+    /// Makes a crate that depends on the repository, with the versions and the profiles of the
+    /// dependencies that are compiled.
     fn add_with_cargo(&self) {
         // Offline, cargo does not even fetch from a local URL.
         run(&mut self.shell(
@@ -80,7 +82,8 @@ impl Project {
     }
 }
 
-/// Makes a new repository. The same sources give the same commit, which cargo does not compile again.
+/// Makes a new repository. The same sources give the same commit, which cargo does not compile
+/// again.
 fn commit_sources(repository: &Path) {
     let _ = std::fs::remove_dir_all(repository);
     let mut shell = Command::new("sh");

@@ -9,7 +9,8 @@ use crate::effort::sample_of;
 const PERMITS: u32 = 16;
 const WORK: Moment = 120 * MS;
 
-/// Host 7 holds twelve permits, and stops for good. The other four can serve about 20 requests a second.
+/// Host 7 holds twelve permits, and stops for good. The other four can serve about 20 requests a
+/// second.
 fn dead_permits(seed: u64, patience: Patience, rate: u64, death: Moment) -> Plan {
     let holders = (0..12).map(|_| Role::busy(7, PERMITS, 600 * SECOND));
     let requests = patience.stream(rate, WORK).enumerate().map(|(n, (wait, pace, first))| Role {

@@ -30,9 +30,11 @@ pub struct Judge {
     holders: BTreeMap<u32, usize>,
     held_until: BTreeMap<u32, Moment>,
     periods: BTreeMap<u32, Moment>,
-    /// The threads that were refused beside free units, and when. Another acquire has to get those soon.
+    /// The threads that were refused beside free units, and when. Another acquire has to get those
+    /// soon.
     doubtful: Vec<(usize, Moment)>,
-    /// The units whose holders have stopped: since when others have wanted each, and when its holder goes on.
+    /// The units whose holders have stopped: since when others have wanted each, and when its
+    /// holder goes on.
     pub with_the_dead: BTreeMap<u32, Range<Moment>>,
     /// For how long a unit may stay with such a holder, while others wait for it all the time.
     pub reclaim_within: Moment,
@@ -234,7 +236,8 @@ impl Judge {
             .copied()
             .filter(|(thread, _)| !is_excused(self, *thread))
             .collect();
-        // Clients with a wrong number of permits, and those that crash, take slots for a moment without a grant.
+        // Clients with a wrong number of permits, and those that crash, take slots for a moment
+        // without a grant.
         let is_steady =
             self.plan.faults.iter().all(|(_, fault)| matches!(fault, Fault::StallWork(_)))
                 && !(0..self.plan.roles.len()).any(|other| self.is_other_size(0, other));

@@ -1,7 +1,8 @@
 //! Semaphores, places and sets, with the library's recipes and its Lua script for offers.
 //!
-//! [`arrivals`] has requests at a fixed rate. [`plan`] says what is simulated, [`world`] and [`threads`] run it, and [`judge`] checks the limit, the order, progress,
-//! that each refusal was true, and for how long permits stay with the dead.
+//! [`arrivals`] has requests at a fixed rate. [`plan`] says what is simulated, [`world`] and
+//! [`threads`] run it, and [`judge`] checks the limit, the order, progress, that each refusal was
+//! true, and for how long permits stay with the dead.
 
 mod arrivals;
 mod frozen;
@@ -43,7 +44,8 @@ fn in_use(world: &World, time: Range<Moment>) -> f64 {
     counts.iter().sum::<usize>() as f64 / counts.len() as f64
 }
 
-/// `PORTALOCK_SIM_SEED` prints the trace of one seed, and `PORTALOCK_SIM_RECIPES` sets their number.
+/// `PORTALOCK_SIM_SEED` prints the trace of one seed, and `PORTALOCK_SIM_RECIPES` sets their
+/// number.
 #[test]
 fn recipes_keep_their_promises() {
     let all = 1..=setting("PORTALOCK_SIM_RECIPES").unwrap_or(share_of(SEEDS));
@@ -111,7 +113,8 @@ fn a_grant_costs_the_same_with_any_number_of_waiters() {
     assert!(many[0] < few[0] * 5 / 4 && many[1] < few[1] * 5 / 4);
 }
 
-/// Host 7 has one thread, which begins to wait at 1 s. It fails at some moment on its way to a permit.
+/// Host 7 has one thread, which begins to wait at 1 s. It fails at some moment on its way to a
+/// permit.
 #[test]
 fn a_waiter_that_dies_or_stalls_delays_one_slot() {
     for at in sample_of((1_030..1_300).step_by(30)) {
@@ -165,8 +168,9 @@ fn the_judge_finds_permits_that_stay_with_the_dead() {
     assert!(world.judge.violation.is_some_and(|what| what.starts_with("dead")));
 }
 
-/// The waiters of one process have one place at the gate. So the dead are threads of few processes, or of one each. The slots have
-/// silent members too if the holders die, or with `reconnect`, for which the first waiter has a second connection.
+/// The waiters of one process have one place at the gate. So the dead are threads of few processes,
+/// or of one each. The slots have silent members too if the holders die, or with `reconnect`, for
+/// which the first waiter has a second connection.
 #[test]
 fn free_permits_do_not_stay_with_any_number_of_dead_waiters() {
     let crowds = [(30, 1), (30, 30), (100, 100)].into_iter().flat_map(|crowd| {
@@ -246,7 +250,8 @@ fn clients_with_and_without_offers_both_get_their_turns() {
     }
 }
 
-/// A rate limit of 100 has six permits left, or a semaphore is new. One more client than that tries at the same time.
+/// A rate limit of 100 has six permits left, or a semaphore is new. One more client than that tries
+/// at the same time.
 #[test]
 fn simultaneous_attempts_get_all_free_permits() {
     for seed in 1..=40 {
@@ -272,7 +277,8 @@ fn simultaneous_attempts_get_all_free_permits() {
     }
 }
 
-/// All 32 permits come free at 1 s. Eight clients wait, and another one makes an attempt while they are served.
+/// All 32 permits come free at 1 s. Eight clients wait, and another one makes an attempt while they
+/// are served.
 fn attempts_behind_a_queue(seed: u64) -> Plan {
     let all = Role {
         kind: Kind::Semaphore { permits: 32, take: 32 },

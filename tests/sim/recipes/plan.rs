@@ -79,7 +79,8 @@ pub struct Plan {
     pub faults: Vec<(Moment, Fault)>,
     /// No acquire begins after this time.
     pub end: Moment,
-    /// The server refuses the script for offers to so many of the first hosts. They use only the gate, as earlier releases do.
+    /// The server refuses the script for offers to so many of the first hosts. They use only the
+    /// gate, as earlier releases do.
     pub without_offers: usize,
     pub is_resizable: bool,
     pub reconnects: bool,
@@ -168,7 +169,8 @@ impl Plan {
         }
     }
 
-    /// The longest round trip. With RESP2, a pipeline takes several, and those of a process wait for each other.
+    /// The longest round trip. With RESP2, a pipeline takes several, and those of a process wait
+    /// for each other.
     pub fn round_trip(&self) -> Moment {
         let trip = 2 * (self.distances.iter().max().unwrap() + MS);
         if self.is_resp2 { 12 * trip } else { trip }

@@ -1,4 +1,5 @@
-//! The threads of the programs. Each has a recipe of the library, and a machine of the library for each of its parts.
+//! The threads of the programs. Each has a recipe of the library, and a machine of the library for
+//! each of its parts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The threads of the programs: each acquires its lock object, runs a job or leaves it, and releases.
+//! The threads of the programs: each acquires its lock object, runs a job or leaves it, and
+//! releases.
 
 use std::sync::Arc;
 
@@ -32,7 +33,8 @@ pub struct Thread {
     granted_by: usize,
     /// The server behind the latest event of its attempt.
     answered_by: usize,
-    /// Whether a failure has ended the connection of a hold without a reservation. That looks like a crash to the server.
+    /// Whether a failure has ended the connection of a hold without a reservation. That looks like
+    /// a crash to the server.
     pub is_severed: bool,
 }
 
@@ -284,7 +286,8 @@ impl World {
         if master == granted_by || mode == Mode::Shared || !is_back {
             return;
         }
-        // A later failure may have left a silent member, and a waiter may not know yet that its server is gone.
+        // A later failure may have left a silent member, and a waiter may not know yet that its
+        // server is gone.
         let is_quiet = self.failed_at <= self.masters.all[master].up_at
             && self.processes.iter().all(|process| process.is_only_at(master));
         if is_quiet && self.plan.weather == Weather::Mild && !self.plan.is_varied {
@@ -295,7 +298,8 @@ impl World {
         }
     }
 
-    /// Nobody holds in the pause of a master to which no holder has returned. "Locked" would make a program skip its job.
+    /// Nobody holds in the pause of a master to which no holder has returned. "Locked" would make a
+    /// program skip its job.
     fn judge_refusal(&mut self, actor: usize) {
         // Other faults have to show by the promise that they break.
         if self.plan.slip.is_some() && self.plan.mutant() != Some(Mutant::RefuseUndecided) {

@@ -9,7 +9,8 @@ use super::periods::Periods;
 use super::plan::{Fault, GRACE, Plan, Weather};
 use crate::agenda::{MS, Moment};
 
-/// The longest time for which a lock may lie free without a failure. A reader asks for a reservation every 200 ms.
+/// The longest time for which a lock may lie free without a failure. A reader asks for a
+/// reservation every 200 ms.
 const HAND_OVER: Moment = 600 * MS;
 
 /// The same after the end of a pause. A waiter asks each second.
@@ -34,7 +35,8 @@ pub struct Judge {
     tokens: BTreeMap<usize, u64>,
     /// When the lock was last held, or not wanted.
     busy_at: Moment,
-    /// The modes of holds with a timed release, and the times before which the lock must not be free.
+    /// The modes of holds with a timed release, and the times before which the lock must not be
+    /// free.
     kept: Vec<(Mode, Moment)>,
     /// When a pause has ended early, until the next grant or failure.
     unpaused_at: Option<Moment>,

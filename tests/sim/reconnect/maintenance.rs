@@ -1,4 +1,5 @@
-//! Planned failovers, step by step and with the times of real servers. The first host holds, and the second one comes later.
+//! Planned failovers, step by step and with the times of real servers. The first host holds, and
+//! the second one comes later.
 
 use portalock::simulation::Topology;
 
@@ -54,7 +55,8 @@ impl World {
         }
     }
 
-    /// Promotes a replica that has not received the reservation. The new connections of this host lead to it.
+    /// Promotes a replica that has not received the reservation. The new connections of this host
+    /// lead to it.
     fn promote_for(&mut self, host: usize) -> usize {
         let new = self.masters.promote(0, self.now);
         self.masters.all[new].node.reservations.hashes.clear();
@@ -185,8 +187,8 @@ fn a_master_that_changes_its_replication_id_between_checks_keeps_its_holder() {
     }
 }
 
-/// Each old master goes on for `overlap`. The holder stays at the first one, goes unconfirmed for as long as it can bear, and returns
-/// at the third. The newcomer stays at the second.
+/// Each old master goes on for `overlap`. The holder stays at the first one, goes unconfirmed for
+/// as long as it can bear, and returns at the third. The newcomer stays at the second.
 fn fail_over_twice(plan: Plan, sentinels: i64, overlap: Moment) -> World {
     let mut world = World::with_holder(plan, sentinels);
     let second = world.promote_for(NEWCOMER);
@@ -207,7 +209,8 @@ fn fail_over_twice(plan: Plan, sentinels: i64, overlap: Moment) -> World {
     world
 }
 
-/// The times are those of `docs/maintenance.md`. The command's long grace counts as a part of its session here.
+/// The times are those of `docs/maintenance.md`. The command's long grace counts as a part of its
+/// session here.
 #[test]
 fn the_documented_reservation_times_cover_two_quick_failovers() {
     let in_cluster = |plan| {

@@ -1,4 +1,5 @@
-//! The servers: one master after the other. A new one has what its replica had received, or nothing.
+//! The servers: one master after the other. A new one has what its replica had received, or
+//! nothing.
 
 use std::collections::VecDeque;
 
@@ -19,7 +20,8 @@ use crate::scripts::Engine;
 const COPY_EVERY: Moment = 50 * MS;
 const COPIES: usize = 100;
 
-/// The time of the servers' clock at the start of a run. The first master has been there since its zero.
+/// The time of the servers' clock at the start of a run. The first master has been there since its
+/// zero.
 const LONG_AGO: Moment = 3_600 * SECOND;
 
 pub struct Server {
@@ -39,7 +41,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// A holder is back on the lock channel before it knows the new term, and so before an entry shows it.
+    /// A holder is back on the lock channel before it knows the new term, and so before an entry
+    /// shows it.
     pub fn note_holders_packet(&mut self, bytes: &[u8], now: Moment) {
         if now < self.unheld_until && String::from_utf8_lossy(bytes).contains(r#""returned":true"#)
         {
@@ -137,7 +140,8 @@ impl Masters {
         }
     }
 
-    /// Puts an empty server at the master's address, from this time on. An old one has run for long by then.
+    /// Puts an empty server at the master's address, from this time on. An old one has run for long
+    /// by then.
     pub fn replace(&mut self, up_at: Moment, is_old: bool) {
         self.add(Node::default(), if is_old { 0 } else { LONG_AGO + up_at }, up_at);
     }
@@ -170,7 +174,8 @@ impl Masters {
         self.address
     }
 
-    /// Goes back to the master before this one, which has never learned that it was replaced. Returns its address.
+    /// Goes back to the master before this one, which has never learned that it was replaced.
+    /// Returns its address.
     pub fn go_back(&mut self) -> Option<usize> {
         std::mem::swap(self.former.as_mut()?, &mut self.address);
         self.copies.clear();

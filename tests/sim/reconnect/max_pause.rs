@@ -1,4 +1,5 @@
-//! Sentinel URLs with `max_pause`. The first host holds, and the second one comes after the failover.
+//! Sentinel URLs with `max_pause`. The first host holds, and the second one comes after the
+//! failover.
 
 use std::time::Duration;
 
@@ -126,7 +127,8 @@ fn one_sentinel_keeps_no_holder_going_although_the_url_lists_only_two() {
     }
 }
 
-/// The holder has the default session for default sentinels. `docs/maintenance.md` has the order of the steps.
+/// The holder has the default session for default sentinels. `docs/maintenance.md` has the order of
+/// the steps.
 #[test]
 fn a_reservation_time_covers_the_holders_that_do_not_have_max_pause_yet() {
     let run = |seed, reservation_time| {

@@ -1,8 +1,11 @@
-//! Holds with reservations, at servers that forget and fail over. Time goes in steps of a millisecond.
+//! Holds with reservations, at servers that forget and fail over. Time goes in steps of a
+//! millisecond.
 //!
 //! * [`plan`], [`scenes`]: what is simulated. [`world`]: one run, and its failures.
-//! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their [`jobs`].
-//! * [`judge`], [`periods`], [`operator`]: the checks. [`maintenance`], [`max_pause`]: planned failovers, step by step.
+//! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their
+//!   [`jobs`].
+//! * [`judge`], [`periods`], [`operator`]: the checks. [`maintenance`], [`max_pause`]: planned
+//!   failovers, step by step.
 
 mod jobs;
 mod judge;
@@ -44,7 +47,8 @@ const RARE: [(Slip, u64); 6] = [
 /// [`Plan::draw`] or [`Plan::varied`].
 type Draw = fn(u64, Option<&[Fault]>, Option<Slip>) -> Plan;
 
-/// Runs seeds as long as `goes_on` says so. Returns the numbers of returns, losses, jobs with a period, and unused periods.
+/// Runs seeds as long as `goes_on` says so. Returns the numbers of returns, losses, jobs with a
+/// period, and unused periods.
 fn must_hold(draw: Draw, first: u64, goes_on: impl Fn(u64) -> bool) -> [u64; 4] {
     let mut sums = [0; 4];
     for seed in (first..).take_while(|seed| goes_on(*seed)) {
@@ -90,7 +94,8 @@ fn heirs_keep_the_promises_of_reservations_and_periods() {
     must_hold(with_heirs, 1, |seed| seed <= share_of(SEEDS / 2));
 }
 
-/// In this seed an heir takes over a membership during a new master's pause, and a try then queues behind the heir.
+/// In this seed an heir takes over a membership during a new master's pause, and a try then queues
+/// behind the heir.
 #[test]
 fn a_try_behind_an_heir_is_not_refused_in_a_pause() {
     must_hold(with_heirs, 435, |seed| seed == 435);

@@ -1,4 +1,5 @@
-//! An operator looks at the lock with the library's observer. It must see a holder that is away, too.
+//! An operator looks at the lock with the library's observer. It must see a holder that is away,
+//! too.
 
 use std::time::Instant;
 

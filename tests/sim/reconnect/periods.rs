@@ -111,7 +111,8 @@ impl Periods {
         self.flushed = Some(now);
     }
 
-    /// Notes a failure that lasts until this time. With `is_excuse`, it kills a process or cuts it off.
+    /// Notes a failure that lasts until this time. With `is_excuse`, it kills a process or cuts it
+    /// off.
     pub fn failure(&mut self, until: Moment, is_excuse: bool) {
         self.delayed_until = self.delayed_until.max(until);
         self.excused_until = self.excused_until.max(is_excuse.then_some(until));

@@ -45,13 +45,16 @@ pub enum Fault {
     /// The server refuses the next message of a process.
     RefuseMessage,
     RefuseClaims,
-    /// The reservations are removed. Nothing protects a holder that is away then, so this needs mild weather.
+    /// The reservations are removed. Nothing protects a holder that is away then, so this needs
+    /// mild weather.
     Flush,
     /// The server starts again, empty. Its connections may stay open.
     Restart,
-    /// A replica that lags becomes the master. The old one goes on for the clients that do not know yet.
+    /// A replica that lags becomes the master. The old one goes on for the clients that do not know
+    /// yet.
     Failover,
-    /// The address leads to another server, which is empty and has run for long. Not with sentinels.
+    /// The address leads to another server, which is empty and has run for long. Not with
+    /// sentinels.
     Replacement,
     /// The same in a cluster: a replica that never synchronised wins an election.
     Election,
@@ -60,7 +63,8 @@ pub enum Fault {
     RestartOfSentinel,
     /// A replica of a cluster that never synchronised is told to take over.
     Takeover,
-    /// Nothing by itself. A release at a new master seems unanswered, and another connection repeats it at the old one.
+    /// Nothing by itself. A release at a new master seems unanswered, and another connection
+    /// repeats it at the old one.
     StaleRemoval,
     /// Nothing by itself. The URL has `fixed_server=yes` in spite of failovers.
     FalselyFixed,
@@ -109,7 +113,8 @@ pub struct Plan {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// A process without the option promises nothing after a failure of its own. Only the command has any.
+    /// A process without the option promises nothing after a failure of its own. Only the command
+    /// has any.
     pub reconnects: bool,
     pub shares: bool,
     pub timeout: Moment,
@@ -134,7 +139,8 @@ pub struct Setting {
 }
 
 impl Setting {
-    /// Beside a first thread with a longer session, the others begin late. So they may never have met it.
+    /// Beside a first thread with a longer session, the others begin late. So they may never have
+    /// met it.
     pub fn of_thread(self, thread: usize) -> Self {
         match (self.first_timeout, thread) {
             (0, _) => self,
@@ -187,7 +193,8 @@ impl Plan {
         };
         let (reads, count) = (dice.pick(&[0, 0, 3, 6]), dice.between(2, 4));
         let is_resp2 = dice.one_in(5);
-        // With RESP2 a reap scan takes so many round trips that a distant waiter would never finish one.
+        // With RESP2 a reap scan takes so many round trips that a distant waiter would never finish
+        // one.
         let has_far_host = weather == Weather::Storm && !is_resp2;
         let setting = |number| Setting {
             // After a server has forgotten, the promise needs the option on all members.

@@ -170,8 +170,8 @@ impl World {
         lines.retain(|line| line.session.is_open() || line.session.next_timer().is_some());
     }
 
-    /// Stands in for the threads that ask the sentinels. The library also ends its connections when they stop vouching for
-    /// the master. That is left out, because it can come late.
+    /// Stands in for the threads that ask the sentinels. The library also ends its connections when
+    /// they stop vouching for the master. That is left out, because it can come late.
     pub fn ask_sentinels(&mut self, host: usize) {
         if self.network.is_cut(host, self.now) {
             return;

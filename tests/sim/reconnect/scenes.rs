@@ -14,26 +14,34 @@ use crate::driver::Driver;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scene {
-    /// The first host has a longer session. It is cut off while it holds, and the server restarts if the other waits.
+    /// The first host has a longer session. It is cut off while it holds, and the server restarts
+    /// if the other waits.
     MixedTimes,
-    /// The first thread of the only host has a longer session. While it holds, the server restarts without a sign.
+    /// The first thread of the only host has a longer session. While it holds, the server restarts
+    /// without a sign.
     OwnTimes,
-    /// The first host sees a lower setting, and is cut off. The server restarts, and a new client comes.
+    /// The first host sees a lower setting, and is cut off. The server restarts, and a new client
+    /// comes.
     LoweredSetting,
-    /// The first host has a longer session. The other only asks for the holders, as at a gate, until the server restarts.
+    /// The first host has a longer session. The other only asks for the holders, as at a gate,
+    /// until the server restarts.
     BehindGate,
-    /// A holder with a longer session dies with the server. An operator ends the pause that the waiter stores.
+    /// A holder with a longer session dies with the server. An operator ends the pause that the
+    /// waiter stores.
     EndedPause,
     /// A host without the option has a session that is longer than the server is old.
     Visitor,
     /// The only server, which the URL calls fixed, gets a new replication id.
     Backup,
-    /// The holder misses a failover, and returns after a second one. The other host misses that, and stays at the master in between.
+    /// The holder misses a failover, and returns after a second one. The other host misses that,
+    /// and stays at the master in between.
     SkippedTerm,
-    /// All hosts die with the server. The first thread then waits in the pause, and the others make single attempts.
+    /// All hosts die with the server. The first thread then waits in the pause, and the others make
+    /// single attempts.
     TriesInPause,
-    /// The holder has a longer session, and the second host takes all seats. The third goes straight into the line, and only its
-    /// liveness check meets the holder. The holder is cut off, the second host dies, and the server restarts.
+    /// The holder has a longer session, and the second host takes all seats. The third goes
+    /// straight into the line, and only its liveness check meets the holder. The holder is cut off,
+    /// the second host dies, and the server restarts.
     StraightToLine,
 }
 
@@ -91,7 +99,8 @@ impl Scene {
 }
 
 impl World {
-    /// Plays the next step of a scene, whose outage lasts `until` this time. Returns the time to the step after it.
+    /// Plays the next step of a scene, whose outage lasts `until` this time. Returns the time to
+    /// the step after it.
     pub fn play(&mut self, scene: Scene, until: Moment) -> Moment {
         let (now, master) = (self.now, self.masters.latest());
         let is_held = self.processes[0].holds_since(now - 300 * MS);
@@ -154,7 +163,8 @@ impl World {
         self.dice.skewed(100 * MS, 3 * SECOND)
     }
 
-    /// Each failover comes just after the last votes of the host that misses it. Returns the time to the next step.
+    /// Each failover comes just after the last votes of the host that misses it. Returns the time
+    /// to the next step.
     fn skip_term(&mut self) -> Moment {
         let (now, is_first) = (self.now, self.masters.all.len() == 1);
         if is_first {
@@ -171,8 +181,8 @@ impl World {
         if is_first { 2 * SECOND } else { END }
     }
 
-    /// The steps take less than `unavailable` together. After that time, waiters also hear the answers to each other's liveness
-    /// checks. Returns the time to the next step.
+    /// The steps take less than `unavailable` together. After that time, waiters also hear the
+    /// answers to each other's liveness checks. Returns the time to the next step.
     fn restart_behind_line(&mut self, up_by: Moment) -> Moment {
         let (now, back_at) = (self.now, self.now + 7 * TIMEOUT);
         let Doing::Holding { until, .. } = &mut self.processes[0].threads[0].doing else {

@@ -1,4 +1,5 @@
-//! Three or five sentinels. A minority of them can be cut off with the old master and some clients, and each can restart.
+//! Three or five sentinels. A minority of them can be cut off with the old master and some clients,
+//! and each can restart.
 
 use std::time::Instant;
 
@@ -85,7 +86,8 @@ impl Sentinels {
         self.island = Some((vec![0], vec![host], Moment::MAX));
     }
 
-    /// Restarts the sentinels that are cut off, or any other. They may have lost their lists of the others.
+    /// Restarts the sentinels that are cut off, or any other. They may have lost their lists of the
+    /// others.
     pub fn restart(&mut self, dice: &mut Dice, now: Moment) {
         let (any, is_alone) = (vec![dice.below(self.all.len() as u64) as usize], dice.one_in(2));
         for &at in self.island.as_ref().map_or(&any, |(few, ..)| few) {

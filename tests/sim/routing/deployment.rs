@@ -1,5 +1,5 @@
-//! What DNS, the sentinels and the nodes of a cluster answer. Servers and host names have numbers. At first each name leads to
-//! the server with its number.
+//! What DNS, the sentinels and the nodes of a cluster answer. Servers and host names have numbers.
+//! At first each name leads to the server with its number.
 
 use std::time::{Duration, Instant};
 
@@ -72,7 +72,8 @@ fn name_of(host: &Location) -> usize {
     (0..SERVERS).find(|name| location(*name) == *host).unwrap()
 }
 
-/// Only the library can make errors. Any that is worth a retry stands for a server that cannot be asked.
+/// Only the library can make errors. Any that is worth a retry stands for a server that cannot be
+/// asked.
 pub fn passing_error() -> portalock::Error {
     pause_error(Duration::ZERO, false)
 }

@@ -1,5 +1,6 @@
-//! The library's router, between its lock objects and simulated DNS, sentinels and clusters. The other worlds judge what happens
-//! at a server. This one judges which server a lock reaches, and when. `PORTALOCK_SIM_ROUTES` sets the number of seeds.
+//! The library's router, between its lock objects and simulated DNS, sentinels and clusters. The
+//! other worlds judge what happens at a server. This one judges which server a lock reaches, and
+//! when. `PORTALOCK_SIM_ROUTES` sets the number of seeds.
 
 mod deployment;
 mod workers;
@@ -29,7 +30,8 @@ fn check(topology: Topology, scenario: impl Fn(&mut World)) {
     }
 }
 
-/// Takes lock 0 through sentinels. One of them may be down, and the client may be collecting the votes of all.
+/// Takes lock 0 through sentinels. One of them may be down, and the client may be collecting the
+/// votes of all.
 fn hold(world: &mut World) {
     world.deployment.sentinels[world.dice.index(SENTINELS)].health =
         world.dice.pick(&[Up, Refusing, Silent]);

@@ -1,5 +1,6 @@
-//! Carries out what the router decides, as `src/routing/driver.rs` does with threads, and checks its bounds in every run. The
-//! sentinels announce nothing, so a poller learns of a failover as late as it can.
+//! Carries out what the router decides, as `src/routing/driver.rs` does with threads, and checks
+//! its bounds in every run. The sentinels announce nothing, so a poller learns of a failover as
+//! late as it can.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -11,9 +12,11 @@ use super::deployment::{DNS_TIMEOUT, DOWN_AFTER, Deployment, MASTERS, PATIENCE, 
 use crate::agenda::{Moment, SECOND, span};
 use crate::clock::Clock;
 
-/// A search through silent servers, the wait for a majority, and a look-up each before and after a failover.
+/// A search through silent servers, the wait for a majority, and a look-up each before and after a
+/// failover.
 const ANSWER_WITHIN: Moment = SERVERS as Moment * PATIENCE + SECOND + 2 * DNS_TIMEOUT;
-/// Two for the slots, and one for the node timeout of each master and of one that was replaced. Sentinels need fewer.
+/// Two for the slots, and one for the node timeout of each master and of one that was replaced.
+/// Sentinels need fewer.
 const MOST_WORKERS: usize = 2 + MASTERS + 1;
 
 type Task = Box<dyn FnOnce(&mut Workers, &Deployment)>;

@@ -196,7 +196,8 @@ impl World {
         }
     }
 
-    /// Passes the router's answers on, and ends connections as `src/connection/master_monitor.rs` does.
+    /// Passes the router's answers on, and ends connections as `src/connection/master_monitor.rs`
+    /// does.
     fn route(&mut self) {
         let now = self.clock.instant(self.now);
         while let Some(news) = self.workers.poll(&self.deployment, self.now) {
@@ -238,7 +239,8 @@ impl World {
                 self.network.stall(server, self.now + TICK);
             }
         }
-        // A command arrives in the step after it was written, and its reply takes the rest of the round trip.
+        // A command arrives in the step after it was written, and its reply takes the rest of the
+        // round trip.
         let way_back = self.deployment.round_trip - TICK;
         self.network.carry(
             &mut self.nodes,

@@ -20,7 +20,8 @@ pub fn patient() -> LockOptions {
     options
 }
 
-/// Writers and readers, on their own and on shared connections. Each has a lock name that begins with `stem`.
+/// Writers and readers, on their own and on shared connections. Each has a lock name that begins
+/// with `stem`.
 pub fn kinds(stem: &str) -> Vec<(Kind, String)> {
     let kinds = Kind::all().into_iter().filter(|kind| !kind.resp2);
     kinds.enumerate().map(|(number, kind)| (kind, format!("{stem}-{number}"))).collect()
@@ -100,8 +101,8 @@ impl Hold {
     }
 }
 
-/// Checks that the holds are kept until the new master makes grants, and that the waiters follow their releases.
-/// `free` is the name of a free lock at that master.
+/// Checks that the holds are kept until the new master makes grants, and that the waiters follow
+/// their releases. `free` is the name of a free lock at that master.
 pub fn outlive_the_change(url: &str, free: &str, holds: &[Hold]) {
     for hold in holds {
         hold.has_returned(1);

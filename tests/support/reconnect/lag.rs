@@ -31,8 +31,9 @@ pub fn await_reservations(master: &Server, replica: &Server) {
     assert!(wait_until(LONG, || entries(replica, "") == entries(master, "")));
 }
 
-/// Returns three groups of holds. The replica has the reservations of the first, lacks those of the second, and has those
-/// of earlier holders for the third. It lacks the latest fencing counters, too. All names begin with `stem`.
+/// Returns three groups of holds. The replica has the reservations of the first, lacks those of the
+/// second, and has those of earlier holders for the third. It lacks the latest fencing counters,
+/// too. All names begin with `stem`.
 pub fn holds(url: &str, stem: &str, master: &Server, replica: &Server) -> Vec<Hold> {
     let mut counted = patient();
     counted.fencing_clock(false).fencing(true);

@@ -34,8 +34,9 @@ struct Pair {
 }
 
 impl Split<'_> {
-    /// Holders that are cut off with the master are told before the next grant. Holders on the other side move on to the
-    /// new master, and the waiters that they leave behind get no grant from the old one.
+    /// Holders that are cut off with the master are told before the next grant. Holders on the
+    /// other side move on to the new master, and the waiters that they leave behind get no grant
+    /// from the old one.
     pub fn check(&self) {
         let (near, far) = (self.cable.at_near(), self.cable.at_far());
         let mut cut_off = self.pairs("cut-off", near, far);

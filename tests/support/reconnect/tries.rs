@@ -7,7 +7,8 @@ use portalock::{Client, ClientOptions, Status, Wait};
 
 use super::options;
 
-/// Lets single attempts of new clients meet a waiter, at a lock and at a job's places. The master has to be new.
+/// Lets single attempts of new clients meet a waiter, at a lock and at a job's places. The master
+/// has to be new.
 pub fn are_not_refused(url: &str) {
     let mut options = options();
     options.session_timeout(Duration::from_secs(3_600)).unwrap();

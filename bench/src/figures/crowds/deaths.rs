@@ -3,8 +3,8 @@ use super::super::{Bench, OURS};
 use crate::process::Worker;
 use crate::work::now;
 
-/// The process holds the lock until it is killed. If another process than the expected one has the lock, the bench waits
-/// for this time.
+/// The process holds the lock until it is killed. If another process than the expected one has the
+/// lock, the bench waits for this time.
 const FOR_EVER_US: u64 = 60_000_000;
 
 impl Bench {

@@ -12,7 +12,8 @@ use crate::meter::{Cost, Meter};
 use crate::process::Worker;
 use crate::work::now;
 
-/// The time that a rush of up to 1000 acquires may take, and the time for which other clients feel it.
+/// The time that a rush of up to 1000 acquires may take, and the time for which other clients feel
+/// it.
 const SPAN: Duration = Duration::from_secs(2);
 
 /// One rush: its processes, its lock, and the name of its column.

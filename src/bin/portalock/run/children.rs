@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::Pid;
 
-/// The most lists that one search reads. A job may have thousands of threads, or start processes faster than they are found.
+/// The most lists that one search reads. A job may have thousands of threads, or start processes
+/// faster than they are found.
 const MAX_LISTS: usize = 2_000;
 
-/// The processes below `root`, parents before their children. Returns `None` if the kernel keeps no lists, or if there are too
-/// many.
+/// The processes below `root`, parents before their children. Returns `None` if the kernel keeps no
+/// lists, or if there are too many.
 pub fn descendants(root: Pid) -> Option<Vec<Pid>> {
     if !Path::new("/proc/thread-self/children").exists() {
         return None;
@@ -22,14 +23,15 @@ pub fn descendants(root: Pid) -> Option<Vec<Pid>> {
     while let Some(parent) = parents.pop() {
         let lists = lists_of(parent);
         lists_left = lists_left.checked_sub(lists.len())?;
-        // Read the first thread's list last, because it inherits the children of a thread that exits.
+        // Read the first thread's list last, because it inherits the children of a thread that
+        // exits.
         let children: Vec<_> = lists.iter().rev().flat_map(|list| read(list)).collect();
         let before = last_read.entry(parent).or_default();
         if children == *before {
             continue;
         }
-        // Visit the parent again after its children, until they stay the same. When a child exits, the list can skip another
-        // one, and the parent may adopt orphans.
+        // Visit the parent again after its children, until they stay the same. When a child exits,
+        // the list can skip another one, and the parent may adopt orphans.
         parents.push(parent);
         for &child in &children {
             if seen.insert(child) && !is_thread(child) {
@@ -53,7 +55,8 @@ fn read(list: &Path) -> Vec<Pid> {
     text.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?)).collect()
 }
 
-/// Whether the id belongs to a further thread of a process. gVisor lists those too, so the process would get a signal twice.
+/// Whether the id belongs to a further thread of a process. gVisor lists those too, so the process
+/// would get a signal twice.
 fn is_thread(id: Pid) -> bool {
     let status = std::fs::read(format!("/proc/{id}/status")).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);

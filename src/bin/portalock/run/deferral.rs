@@ -1,13 +1,14 @@
-//! Remembers the pause of a new master that delays the acquire. The library reports each pause only once, on one of its
-//! threads.
+//! Remembers the pause of a new master that delays the acquire. The library reports each pause only
+//! once, on one of its threads.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::news::{News, Outbox};
 
-/// For this long after the library has reported a pause, [`shorten`] does nothing. An observer can see the pause only after the
-/// acquire's second request, up to a second later. Until then it would wrongly find that the pause is over.
+/// For this long after the library has reported a pause, [`shorten`] does nothing. An observer can
+/// see the pause only after the acquire's second request, up to a second later. Until then it would
+/// wrongly find that the pause is over.
 const SEEN_AFTER: Duration = Duration::from_secs(3);
 
 static KNOWN_PAUSE: Mutex<KnownPause> =
@@ -42,8 +43,9 @@ pub fn hear(left: Duration) {
     }
 }
 
-/// Shortens the remembered pause of a new master to `left`, the remaining time that an observer has read from the server. This is
-/// needed because the library does not report that a pause has ended early.
+/// Shortens the remembered pause of a new master to `left`, the remaining time that an observer has
+/// read from the server. This is needed because the library does not report that a pause has ended
+/// early.
 pub fn shorten(left: Duration) {
     let mut heard = heard();
     if heard.at.is_some_and(|at| at.elapsed() < SEEN_AFTER) {
@@ -58,7 +60,8 @@ pub fn left() -> Option<Duration> {
     heard().ends?.checked_duration_since(Instant::now())
 }
 
-/// What is left of the pause, but only at the first call after its report, so that the user is told once.
+/// What is left of the pause, but only at the first call after its report, so that the user is told
+/// once.
 pub fn take_new() -> Option<Duration> {
     let is_new = std::mem::take(&mut heard().is_new);
     if is_new { left() } else { None }

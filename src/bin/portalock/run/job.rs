@@ -1,4 +1,5 @@
-//! The job as portalock sees it: the command that runs under the lock, and all processes that it starts.
+//! The job as portalock sees it: the command that runs under the lock, and all processes that it
+//! starts.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -93,8 +94,8 @@ impl<'a> Job<'a> {
         change
     }
 
-    /// Whether the command is still stopped. The guard's report of a stop is out of date if portalock was stopped and continued
-    /// together with the command.
+    /// Whether the command is still stopped. The guard's report of a stop is out of date if
+    /// portalock was stopped and continued together with the command.
     fn is_stopped(&self) -> bool {
         self.processes.command.and_then(Process::find).is_none_or(|command| command.is_stopped)
     }
@@ -113,7 +114,8 @@ impl<'a> Job<'a> {
         self.processes.has_group() || !self.is_empty
     }
 
-    /// Like [`has_remaining`](Self::has_remaining), but first gives the guard a moment to report the end of the job.
+    /// Like [`has_remaining`](Self::has_remaining), but first gives the guard a moment to report
+    /// the end of the job.
     pub fn has_survivors(&mut self) -> bool {
         let until = Instant::now() + LAST_MOMENT;
         while self.has_remaining() && Instant::now() < until {
@@ -123,8 +125,8 @@ impl<'a> Job<'a> {
         self.has_remaining()
     }
 
-    /// Passes a signal on to the processes of the job that have not got it from the terminal. None may get it twice: a second
-    /// Ctrl-Z would stop the process again after it is continued.
+    /// Passes a signal on to the processes of the job that have not got it from the terminal. None
+    /// may get it twice: a second Ctrl-Z would stop the process again after it is continued.
     pub fn pass_on(&self, notice: Notice) {
         if self.is_from_terminal(notice) {
             // Ctrl-C does not reach a process that has made a group of its own, as timeout(1) does.
@@ -146,7 +148,8 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// Passes a signal on after the end of the command. A daemon has left the terminal's session, so a key does not reach it.
+    /// Passes a signal on after the end of the command. A daemon has left the terminal's session,
+    /// so a key does not reach it.
     pub fn pass_on_to_remaining(&self, notice: Notice) {
         if self.is_from_terminal(notice) {
             self.signal_where(notice.signal, |one, own| {
@@ -155,7 +158,8 @@ impl<'a> Job<'a> {
                 is_meant && !one.shares_group_with(own)
             });
         } else if self.signal_command_only {
-            // The guard has adopted the command's successor, but not the workers that the successor has started.
+            // The guard has adopted the command's successor, but not the workers that the successor
+            // has started.
             self.signal_where(notice.signal, |one, _| one.is_child_of(self.guard.pid));
         } else {
             self.processes.signal_all(notice.signal);
@@ -171,8 +175,9 @@ impl<'a> Job<'a> {
         true
     }
 
-    /// Sends SIGTERM to the processes that the command has left behind. Spares those that have already got the signal
-    /// `passed_on` and do not ignore it, so that their cleanup is not interrupted.
+    /// Sends SIGTERM to the processes that the command has left behind. Spares those that have
+    /// already got the signal `passed_on` and do not ignore it, so that their cleanup is not
+    /// interrupted.
     pub fn end_remaining(&self, passed_on: Option<Notice>) {
         match passed_on {
             None => self.processes.signal_all(Signal::TERM),
@@ -198,8 +203,8 @@ impl<'a> Job<'a> {
         notice.is_from_system && self.guard.shares_group
     }
 
-    /// Sends a signal to each process of the job that `is_meant` selects. `is_meant` gets that process, and then portalock's
-    /// own process.
+    /// Sends a signal to each process of the job that `is_meant` selects. `is_meant` gets that
+    /// process, and then portalock's own process.
     fn signal_where(&self, signal: Signal, is_meant: impl Fn(&Process, &Process) -> bool) {
         let Some(own) = Process::find(getpid()) else { return };
         let all = self.processes.tree.without_inner_runs();
@@ -209,8 +214,9 @@ impl<'a> Job<'a> {
     }
 }
 
-/// Whether a signal goes to every process of the job, and not only to the command and its group. HUP and QUIT do not, because
-/// many programs take them as a request to reload or to print their state.
+/// Whether a signal goes to every process of the job, and not only to the command and its group.
+/// HUP and QUIT do not, because many programs take them as a request to reload or to print their
+/// state.
 pub fn is_for_all(signal: Signal) -> bool {
     matches!(signal, Signal::TERM | Signal::INT)
 }
@@ -242,14 +248,15 @@ pub fn code_of(status: ExitStatus) -> u8 {
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(exit::SOFTWARE)
 }
 
-/// Stops portalock itself until it receives SIGCONT, most often from the shell. Does nothing if there is no shell that could
-/// continue it: then the system ignores the default action of this signal.
+/// Stops portalock itself until it receives SIGCONT, most often from the shell. Does nothing if
+/// there is no shell that could continue it: then the system ignores the default action of this
+/// signal.
 pub fn stop_here() {
     stop_by(Signal::TSTP);
 }
 
-/// Stops portalock itself by SIGTSTP, SIGTTIN or SIGTTOU. The signal matters, because the shell tells the user which one it
-/// was.
+/// Stops portalock itself by SIGTSTP, SIGTTIN or SIGTTOU. The signal matters, because the shell
+/// tells the user which one it was.
 pub fn stop_by(signal: Signal) {
     without_handler(signal, || {
         let _ = kill_process(getpid(), signal);

@@ -1,5 +1,5 @@
-//! Shows the progress of the wait for the lock: a status line on a terminal, and with `--verbose` one message for each period of
-//! `--hold-at-least` that keeps the lock taken.
+//! Shows the progress of the wait for the lock: a status line on a terminal, and with `--verbose`
+//! one message for each period of `--hold-at-least` that keeps the lock taken.
 
 use std::io;
 use std::sync::Arc;
@@ -21,13 +21,15 @@ use crate::{member, pause, voice};
 
 /// The line appears after this time, so that a short wait shows nothing.
 const FIRST: Duration = Duration::from_millis(200);
-/// The time between two updates of the line, and the shortest time between two probes of the members.
+/// The time between two updates of the line, and the shortest time between two probes of the
+/// members.
 const EVERY: Duration = Duration::from_secs(1);
-/// The shortest time between two probes, per member. Every member answers every probe, so many members are asked less
-/// often. All of them together send at most about twenty answers a second to one terminal.
+/// The shortest time between two probes, per member. Every member answers every probe, so many
+/// members are asked less often. All of them together send at most about twenty answers a second to
+/// one terminal.
 const PER_MEMBER: Duration = Duration::from_millis(50);
-/// Without a status line, the time between two probes doubles up to this limit. So a run that waits for days with `-v` costs
-/// the server little.
+/// Without a status line, the time between two probes doubles up to this limit. So a run that waits
+/// for days with `-v` costs the server little.
 const RARELY: Duration = Duration::from_secs(600);
 /// How long members have to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -42,7 +44,8 @@ pub struct Live<'a> {
     is_verbose: bool,
     /// The end of the latest period that `--verbose` has reported, so that each is reported once.
     told: Option<u64>,
-    /// Probes the members until it is dropped. `None` if nothing needs the members, or if no thread could be started.
+    /// Probes the members until it is dropped. `None` if nothing needs the members, or if no thread
+    /// could be started.
     prober: Option<Prober>,
 }
 
@@ -67,8 +70,9 @@ impl<'a> Live<'a> {
             next: begun + FIRST,
             is_shown: false,
         });
-        // With `--verbose`, the run asks about the lock while it waits, to report a period that keeps it out. A run that does not
-        // wait need not ask: if the lock is taken, `waiting::given_up` reports the period.
+        // With `--verbose`, the run asks about the lock while it waits, to report a period that
+        // keeps it out. A run that does not wait need not ask: if the lock is taken,
+        // `waiting::given_up` reports the period.
         let tells = is_verbose && arguments.limit() != Some(Duration::ZERO);
         let ask = || Prober::start(client.clone(), Wanted::of(arguments), has_line, inbox.outbox());
         let prober = (has_line || tells).then(ask).flatten();
@@ -80,7 +84,8 @@ impl<'a> Live<'a> {
         self.status_line.as_ref().map(|status_line| status_line.next)
     }
 
-    /// Stores the result of a probe for the next update of the line. With `--verbose`, reports each period once.
+    /// Stores the result of a probe for the next update of the line. With `--verbose`, reports each
+    /// period once.
     pub fn take(&mut self, members: Result<Box<Obstacles>, Error>) {
         if let Some(found) = members.as_ref().ok().and_then(|found| found.period.as_ref())
             && self.is_verbose
@@ -151,8 +156,8 @@ impl StatusLine<'_> {
         );
         match &self.members {
             Some(Ok(found)) => {
-                // Show the place and the holder only for one ordinary lock. With a semaphore or a set, the list mixes the
-                // members of several locks.
+                // Show the place and the holder only for one ordinary lock. With a semaphore or a
+                // set, the list mixes the members of several locks.
                 let members =
                     if self.arguments.is_plain() { present(&found.members) } else { Vec::new() };
                 let own = self.lock.holder_id().unwrap_or_default();
@@ -176,7 +181,8 @@ impl StatusLine<'_> {
     }
 }
 
-/// Returns the members, but not the former holders that have left and are listed only for their period.
+/// Returns the members, but not the former holders that have left and are listed only for their
+/// period.
 fn present(members: &[Member]) -> Vec<Holder> {
     let present = members.iter().filter(|one| one.period.is_none_or(|period| !period.is_alone));
     present.map(|one| one.holder.clone()).collect()
@@ -202,8 +208,8 @@ fn place(members: &[Holder], own: &str) -> Option<String> {
     Some(format!("{} of {count} in the queue", at + 1))
 }
 
-/// Says which member holds the lock, and for how long. The label is shortened by `less` columns, because the times
-/// matter more than the end of a label.
+/// Says which member holds the lock, and for how long. The label is shortened by `less` columns,
+/// because the times matter more than the end of a label.
 fn holder_text(members: &[Holder], own: &str, now_ms: u64, less: usize) -> String {
     let mut holders =
         members.iter().filter(|member| member.state == State::Held && member.id != own);
@@ -228,7 +234,8 @@ fn shortened(member: &Holder, less: usize) -> String {
     member::who(&shown)
 }
 
-/// Shortens a text by `less` columns, and ends it with an ellipsis. Keeps at least [`MIN_LABEL`] columns.
+/// Shortens a text by `less` columns, and ends it with an ellipsis. Keeps at least [`MIN_LABEL`]
+/// columns.
 fn shorten(text: &str, less: usize) -> String {
     let columns = columns_of(text);
     if less == 0 || columns <= MIN_LABEL {

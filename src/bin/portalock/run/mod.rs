@@ -42,7 +42,8 @@ use time_limit::JobLimit;
 use waiting::WaitEnd;
 use watch::Watch;
 
-/// Runs the command under the lock, and returns the exit status. After Ctrl-C the process dies of SIGINT instead.
+/// Runs the command under the lock, and returns the exit status. After Ctrl-C the process dies of
+/// SIGINT instead.
 pub fn run(
     client: &Client,
     guard: Guard,
@@ -65,16 +66,16 @@ pub fn run(
     deferral::report_to(inbox.outbox());
     let code = run_terms(client, guard, start_guard, &mut inbox, arguments)?;
     if inbox.has_ctrl_c() {
-        // After Ctrl-C, die of SIGINT: after any exit status, even 130, the calling shell would go on with its script. As
-        // process 1, portalock survives the signal, and exits normally.
+        // After Ctrl-C, die of SIGINT: after any exit status, even 130, the calling shell would go
+        // on with its script. As process 1, portalock survives the signal, and exits normally.
         voice::finish();
         without_handler(Signal::INT, || _ = kill_process(getpid(), Signal::INT));
     }
     Ok(code)
 }
 
-/// Runs the command once. With `--campaign`, waits for the lock again after each loss, and restarts the command under a new
-/// guard process.
+/// Runs the command once. With `--campaign`, waits for the lock again after each loss, and restarts
+/// the command under a new guard process.
 fn run_terms(
     client: &Client,
     mut guard: Guard,
@@ -90,8 +91,9 @@ fn run_terms(
             End::Lost if !arguments.campaign || inbox.was_asked_to_end() => return Ok(exit::LOST),
             End::Lost => say("the run campaigns again"),
         }
-        // The next attempt gets a new lock object and a new guard, but keeps the client. A new client might be unable to read
-        // the password and TLS files: they may be pipes, or have been deleted.
+        // The next attempt gets a new lock object and a new guard, but keeps the client. A new
+        // client might be unable to read the password and TLS files: they may be pipes, or have
+        // been deleted.
         lock.close();
         inbox.forget_lock();
         drop(guard);
@@ -101,16 +103,16 @@ fn run_terms(
     }
 }
 
-/// How one run of the command ends. A loss is a variant of its own, because the command itself may exit with the status of a
-/// loss.
+/// How one run of the command ends. A loss is a variant of its own, because the command itself may
+/// exit with the status of a loss.
 enum End {
     Status(u8),
     Lost,
 }
 
 impl End {
-    /// The end of a run whose lock was not lost before the release. `is_lost` is still true if the job has reached its
-    /// [`JobLimit`], because `--hold-at-most` counts as a loss.
+    /// The end of a run whose lock was not lost before the release. `is_lost` is still true if the
+    /// job has reached its [`JobLimit`], because `--hold-at-most` counts as a loss.
     fn of_job(code: u8, is_lost: bool, arguments: &Run) -> Self {
         if is_lost && arguments.on_lost != OnLost::Ignore { Self::Lost } else { Self::Status(code) }
     }
@@ -166,8 +168,8 @@ fn run_once(
     };
     let outcome = watch.map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
-        // The guard was killed, and may have started the job without reporting that. Keep the period, or the job could run
-        // twice.
+        // The guard was killed, and may have started the job without reporting that. Keep the
+        // period, or the job could run twice.
         (Some(_), Err(failure)) if has_guard && failure.code == exit::SOFTWARE => {
             say("the command may have started, so its period stays");
         }
@@ -182,8 +184,8 @@ fn run_once(
             if !(arguments.no_linger && period.is_stored)
                 && inbox.until_answered(|| lock.check()).is_ok() =>
         {
-            // The job is over, and the run only waits out the period. Lift the guard's time limit, or it would stop the
-            // processes that the command has left in the background.
+            // The job is over, and the run only waits out the period. Lift the guard's time limit,
+            // or it would stop the processes that the command has left in the background.
             guard.socket.order(Order::RunUntil(None));
             let standby = guard.manager.standby("keeps", arguments);
             period.wait(&arguments.name, inbox, &standby);
@@ -211,8 +213,8 @@ fn run_once(
     Ok(End::Lost)
 }
 
-/// Returns the exit status if the run has to end before the command starts: a signal has come since the end of the
-/// wait, or the lock is already lost.
+/// Returns the exit status if the run has to end before the command starts: a signal has come since
+/// the end of the wait, or the lock is already lost.
 fn is_over(lock: &Lock, limit: Option<JobLimit>, inbox: &mut Inbox) -> Option<u8> {
     while let Some(news) = inbox.next(Some(Instant::now())) {
         if let News::Signal(Notice { signal: Signal::TSTP, .. }) = news {
@@ -222,11 +224,11 @@ fn is_over(lock: &Lock, limit: Option<JobLimit>, inbox: &mut Inbox) -> Option<u8
     if let Some(notice) = inbox.asked_to_end_by() {
         return Some(notice.code());
     }
-    // Ask the server again. This process may have been stopped since the grant, and other clients may have ended its
-    // connection.
+    // Ask the server again. This process may have been stopped since the grant, and other clients
+    // may have ended its connection.
     let checked = lock.check().or_else(|error| match (error.status(), lock.certain_for()) {
-        // A slow answer is not a loss, so ask again with more time. With RESP2, the checks of several locks wait for each
-        // other.
+        // A slow answer is not a loss, so ask again with more time. With RESP2, the checks of
+        // several locks wait for each other.
         (Status::Timeout, Some(left)) => lock.verify(left.min(deadline::SESSION_TIMEOUT)),
         _ => Err(error),
     });

@@ -9,7 +9,8 @@ use crate::output::say;
 
 /// The variable with the name of the lock that the command runs under.
 const NAME_VARIABLE: &str = "PORTALOCK_NAME";
-/// The variable with all lock names of this run and of each `portalock run` that encloses it, as a JSON array.
+/// The variable with all lock names of this run and of each `portalock run` that encloses it, as a
+/// JSON array.
 const NAMES_VARIABLE: &str = "PORTALOCK_NAMES";
 /// Linux starts no program with a variable of more than 128 KiB, with its name, the `=` and a NUL.
 const MAX_LIST_BYTES: usize = (128 << 10) - NAMES_VARIABLE.len() - 2;
@@ -23,8 +24,8 @@ pub fn outer_names() -> Vec<String> {
     names
 }
 
-/// Sets `PORTALOCK_NAME` and `PORTALOCK_NAMES` for the command. In nested runs, `PORTALOCK_NAME` names the innermost run's
-/// lock.
+/// Sets `PORTALOCK_NAME` and `PORTALOCK_NAMES` for the command. In nested runs, `PORTALOCK_NAME`
+/// names the innermost run's lock.
 pub fn set(command: &mut Command, arguments: &Run) {
     command.env(NAME_VARIABLE, &arguments.name);
     command.env(NAMES_VARIABLE, Value::from(listed(arguments).0).to_string());
@@ -45,7 +46,8 @@ pub fn warn_if_cut(arguments: &Run) {
 fn listed(arguments: &Run) -> (Vec<Value>, usize) {
     let all = outer_names().into_iter().chain(arguments.names().cloned());
     let all: Vec<_> = all.map(Value::from).collect();
-    // Count the bytes of the JSON array: the opening bracket, and each name with a comma or the closing bracket.
+    // Count the bytes of the JSON array: the opening bracket, and each name with a comma or the
+    // closing bracket.
     let (count, mut bytes) = (all.len(), 1);
     let fits = |name: &Value| {
         bytes += name.to_string().len() + 1;

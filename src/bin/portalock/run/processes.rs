@@ -1,4 +1,5 @@
-//! Sends signals to the processes of a job: the command, its process group, and the tree. Each gets a signal once.
+//! Sends signals to the processes of a job: the command, its process group, and the tree. Each gets
+//! a signal once.
 
 use rustix::process::{
     Pid, Signal, getpgid, kill_process, kill_process_group, test_kill_process_group,
@@ -10,7 +11,8 @@ use super::tree::{Process, Tree};
 pub struct Processes {
     /// The command, until it has ended. After that, another process may have its number.
     pub command: Option<Pid>,
-    /// The command's own process group, if it has one. Without /proc, this is the only way to reach the job's other processes.
+    /// The command's own process group, if it has one. Without /proc, this is the only way to reach
+    /// the job's other processes.
     pub group: Option<Pid>,
     pub tree: Tree,
 }
@@ -31,7 +33,8 @@ impl Processes {
         self.group.is_some()
     }
 
-    /// Sends a signal to the command. If it has its own process group, the whole group gets the signal.
+    /// Sends a signal to the command. If it has its own process group, the whole group gets the
+    /// signal.
     pub fn signal_command(&self, signal: Signal) {
         if let Some(group) = self.group {
             let _ = kill_process_group(group, signal);
@@ -45,7 +48,8 @@ impl Processes {
 
     /// Sends a signal to all processes.
     pub fn signal_all(&self, signal: Signal) {
-        // List the processes before any gets the signal. A process that is then started to clean up must not get it too.
+        // List the processes before any gets the signal. A process that is then started to clean up
+        // must not get it too.
         let all =
             if signal == Signal::CONT { self.tree.all() } else { self.tree.without_inner_runs() };
         self.signal_command(signal);
@@ -55,14 +59,15 @@ impl Processes {
         }
     }
 
-    /// Kills all processes. One that starts meanwhile may be missed, so repeat this until none is left.
+    /// Kills all processes. One that starts meanwhile may be missed, so repeat this until none is
+    /// left.
     pub fn kill(&self) {
         // Halt the command first, because the search of /proc takes time.
         self.signal_command(if self.group.is_some() { Signal::KILL } else { Signal::STOP });
-        // First stop all processes, parents first. A running parent, such as a shell script, would go on to its next step when
-        // its child dies.
-        // Then kill them, children first. If a parent died first, its child's process group could become orphaned, and the
-        // system sends SIGCONT to such a group.
+        // First stop all processes, parents first. A running parent, such as a shell script, would
+        // go on to its next step when its child dies. Then kill them, children first. If a parent
+        // died first, its child's process group could become orphaned, and the system sends SIGCONT
+        // to such a group.
         let all = self.tree.all();
         for one in &all {
             one.signal(Signal::STOP);

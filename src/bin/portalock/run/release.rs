@@ -1,4 +1,5 @@
-//! The release at the end of `portalock run`. It waits for the server, so that the lock is free when portalock has ended.
+//! The release at the end of `portalock run`. It waits for the server, so that the lock is free
+//! when portalock has ended.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,11 +11,12 @@ use crate::arguments::Run;
 use crate::news::{self, Inbox, News};
 use crate::output::{quote, say};
 
-/// How long the server has to confirm a release once a signal has asked the run to end. It is also the time limit for removing
-/// reservations.
+/// How long the server has to confirm a release once a signal has asked the run to end. It is also
+/// the time limit for removing reservations.
 pub const RELEASE: Duration = Duration::from_secs(2);
 
-/// Releases the lock. Returns a message if the lock was lost, or if the server has not confirmed that it was held until now.
+/// Releases the lock. Returns a message if the lock was lost, or if the server has not confirmed
+/// that it was held until now.
 pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
     if !arguments.reconnect {
         let limit = rest_of_session(lock, arguments);
@@ -25,8 +27,8 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
         let is_in_doubt = matches!(error.status(), Status::Lost | Status::Timeout);
         return is_in_doubt.then(|| error.message().to_owned());
     }
-    // With `--reconnect`, the reservation has kept others out. So an unconfirmed release is no loss: the next run only has to
-    // wait until the reservation expires.
+    // With `--reconnect`, the reservation has kept others out. So an unconfirmed release is no
+    // loss: the next run only has to wait until the reservation expires.
     let limit = arguments.session_timeout.unwrap_or_else(|| rest_of_session(lock, arguments));
     match release_unless_signalled(lock, inbox, limit) {
         Some(Ok(())) => None,
@@ -43,16 +45,16 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
 
 /// How long to wait for the release: the rest of the session timeout, and at least [`RELEASE`].
 fn rest_of_session(lock: &Lock, arguments: &Run) -> Duration {
-    // Take the longer of two estimates of the remaining session timeout. `certain_for` includes the time that the library adds
-    // for a failover, but `--hold-at-most` cuts it short. `rest` ignores that limit, so that a job that has finished in time
-    // does not fail because of a slow release.
+    // Take the longer of two estimates of the remaining session timeout. `certain_for` includes the
+    // time that the library adds for a failover, but `--hold-at-most` cuts it short. `rest` ignores
+    // that limit, so that a job that has finished in time does not fail because of a slow release.
     let session = arguments.session_timeout.unwrap_or(SESSION_TIMEOUT);
     let rest = lock.verified_age().map(|age| session.saturating_sub(age));
     rest.max(lock.certain_for()).unwrap_or_default().max(RELEASE)
 }
 
-/// Releases a lock whose job has not started, and removes its period, so that another run can do the job. Returns what
-/// [`release_lock`] returns.
+/// Releases a lock whose job has not started, and removes its period, so that another run can do
+/// the job. Returns what [`release_lock`] returns.
 pub fn release_unused(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
     if lock.give_period_back()
         && let Err(why) = lock.await_removals()
@@ -65,23 +67,25 @@ pub fn release_unused(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> O
     release_lock(lock, inbox, arguments)
 }
 
-/// After a failed acquire, waits a short time until its reservations are removed. If one stayed, the next host would find the
-/// lock taken, and skip its job.
+/// After a failed acquire, waits a short time until its reservations are removed. If one stayed,
+/// the next host would find the lock taken, and skip its job.
 pub fn await_removals(lock: &Lock) {
     if let Err(why) = lock.await_removals() {
         say(&format!("{} may stay taken until a reservation expires: {why}", quote(lock.name())));
     }
 }
 
-/// Frees a lost lock whose job has ended. Nobody needs to wait for its grace, or for its reservations to expire.
+/// Frees a lost lock whose job has ended. Nobody needs to wait for its grace, or for its
+/// reservations to expire.
 pub fn release_after_loss(client: &Client, lock: &Lock, reservations: &[StoredEntry]) {
     lock.end_grace();
-    // Ignore an error: the server may be unreachable, and then the next run only has to wait until the reservations expire.
+    // Ignore an error: the server may be unreachable, and then the next run only has to wait until
+    // the reservations expire.
     let _ = client.remove_entries(reservations, RELEASE);
 }
 
-/// Releases the lock, and waits up to `limit` for the server's confirmation. If a signal asks the run to end, waits only until
-/// [`RELEASE`] has passed since the call, and then returns `None`.
+/// Releases the lock, and waits up to `limit` for the server's confirmation. If a signal asks the
+/// run to end, waits only until [`RELEASE`] has passed since the call, and then returns `None`.
 fn release_unless_signalled(
     lock: &Arc<Lock>,
     inbox: &mut Inbox,

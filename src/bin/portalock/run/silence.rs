@@ -1,5 +1,5 @@
-//! Tells the user of members that do not answer. The acquire reports the silent members that it meets, but far back in the
-//! queue it meets none. So the run also asks as an observer.
+//! Tells the user of members that do not answer. The acquire reports the silent members that it
+//! meets, but far back in the queue it meets none. So the run also asks as an observer.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -13,13 +13,15 @@ use crate::output::{quote, say};
 
 /// How long members have to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The times between two searches for silent members. They grow, so that a run that waits for days costs the server little.
+/// The times between two searches for silent members. They grow, so that a run that waits for days
+/// costs the server little.
 const GAPS: Backoff = Backoff::from_millis(30_000, 600_000);
 
 /// Whether the user has been told of a silent member during this wait.
 static TOLD: AtomicBool = AtomicBool::new(false);
 
-/// Forgets that the user was told of a silent member, so that the next one is reported. Call this at the start of each wait.
+/// Forgets that the user was told of a silent member, so that the next one is reported. Call this
+/// at the start of each wait.
 pub fn forget() {
     TOLD.store(false, Ordering::Relaxed);
 }
@@ -52,7 +54,8 @@ impl Searches {
         Self { next: Instant::now() + gap.advance(), gap }
     }
 
-    /// Starts a search if one is due. It has a thread of its own, so that signals and the grant do not wait for it.
+    /// Starts a search if one is due. It has a thread of its own, so that signals and the grant do
+    /// not wait for it.
     pub fn poll(&mut self, client: &Client, arguments: &Run) {
         if Instant::now() < self.next {
             return;

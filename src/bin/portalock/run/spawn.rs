@@ -14,7 +14,8 @@ use crate::secret;
 use crate::server::URL_VARIABLE;
 
 const TOKEN_VARIABLE: &str = "PORTALOCK_FENCING_TOKEN";
-/// Has the URL if a run has changed `PORTALOCK_URL`. The Ruby gem then warns if that takes a program away from its own server.
+/// Has the URL if a run has changed `PORTALOCK_URL`. The Ruby gem then warns if that takes a
+/// program away from its own server.
 const RUN_URL_VARIABLE: &str = "PORTALOCK_RUN_URL";
 const SLOT_VARIABLE: &str = "PORTALOCK_SLOT";
 const SLOTS_VARIABLE: &str = "PORTALOCK_SLOTS";
@@ -60,8 +61,8 @@ fn command_of(setup: &Setup, token: Option<u64>, slots: &[u32]) -> Command {
     command
 }
 
-/// How many permits the enclosing `portalock run` holds, if it runs under a semaphore. An older portalock does not set
-/// `PORTALOCK_SLOTS`, and always holds one permit.
+/// How many permits the enclosing `portalock run` holds, if it runs under a semaphore. An older
+/// portalock does not set `PORTALOCK_SLOTS`, and always holds one permit.
 pub fn outer_permits() -> usize {
     std::env::var(SLOTS_VARIABLE).unwrap_or_default().split(',').count()
 }
@@ -80,16 +81,18 @@ pub fn words(arguments: &Run) -> Command {
     command
 }
 
-/// Sets the command's environment. In nested runs, these variables replace those of the enclosing run.
+/// Sets the command's environment. In nested runs, these variables replace those of the enclosing
+/// run.
 fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Option<u64>) {
     names::set(command, arguments);
     match token {
         Some(token) => command.env(TOKEN_VARIABLE, token.to_string()),
         None => command.env_remove(TOKEN_VARIABLE),
     };
-    // Pass the URL on, so that a `portalock run` inside the command uses the same server. Without `--keep-url` the password is
-    // removed, or the variable is empty if the URL cannot be parsed. The inner run may then fail. That is safer than an unset
-    // variable, with which it would take its lock on the default server.
+    // Pass the URL on, so that a `portalock run` inside the command uses the same server. Without
+    // `--keep-url` the password is removed, or the variable is empty if the URL cannot be parsed.
+    // The inner run may then fail. That is safer than an unset variable, with which it would take
+    // its lock on the default server.
     let bare = secret::without_password(url).unwrap_or_default();
     command.env(URL_VARIABLE, if arguments.keep_url { url } else { &bare });
     if inherited_url().as_ref() != Some(&bare) {
@@ -105,9 +108,9 @@ fn inherited_url() -> Option<String> {
 
 /// Lets the system end the command if portalock and the guard are killed together.
 ///
-/// A service manager's variables, such as `LISTEN_PID`, may need the id of the new process. That id is known only after the
-/// fork, when the environment of `command` is fixed. So the new process sets them in a copy of the command, which is in
-/// `with_own_pid`, and executes that copy.
+/// A service manager's variables, such as `LISTEN_PID`, may need the id of the new process. That id
+/// is known only after the fork, when the environment of `command` is fixed. So the new process
+/// sets them in a copy of the command, which is in `with_own_pid`, and executes that copy.
 #[cfg(all(target_os = "linux", not(like_macos)))]
 fn prepare_process(
     command: &mut Command,
@@ -124,10 +127,11 @@ fn prepare_process(
     };
     let parent = getpid();
     let set = move || {
-        // Ignore an error, because AWS Lambda refuses this call. If only one of portalock and the guard is killed, the other
-        // still ends the job.
+        // Ignore an error, because AWS Lambda refuses this call. If only one of portalock and the
+        // guard is killed, the other still ends the job.
         let _ = set_parent_process_death_signal(signal);
-        // If the parent was killed before the call above, the parent-death signal will never come. So do not start the command.
+        // If the parent was killed before the call above, the parent-death signal will never come.
+        // So do not start the command.
         if getppid() != Some(parent) {
             return Err(rustix::io::Errno::CHILD.into());
         }
@@ -135,6 +139,7 @@ fn prepare_process(
         pid_variables.set_in(copy);
         Err(copy.exec())
     };
-    // SAFETY: the guard has only one thread, so after its fork no other one holds a lock of the allocator or the environment.
+    // SAFETY: the guard has only one thread, so after its fork no other one holds a lock of the
+    // allocator or the environment.
     unsafe { command.pre_exec(set) };
 }

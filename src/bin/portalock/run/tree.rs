@@ -7,10 +7,11 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::children::descendants;
 
-/// How often to check the state of processes when no signal and no report of the guard would announce a change.
+/// How often to check the state of processes when no signal and no report of the guard would
+/// announce a change.
 pub const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// The process name of a guard. It does not contain "portalock", so that the guard survives `pkill -KILL portalock`, and ends
-/// the job.
+/// The process name of a guard. It does not contain "portalock", so that the guard survives
+/// `pkill -KILL portalock`, and ends the job.
 const GUARD: &[u8] = b"job-guard";
 
 /// Gives this process the name of a guard.
@@ -18,8 +19,8 @@ pub fn name_as_guard() {
     let _ = std::fs::write("/proc/self/comm", GUARD);
 }
 
-/// What /proc says of a process at one moment. Zombies are included, because a running process whose first thread has ended
-/// looks like one.
+/// What /proc says of a process at one moment. Zombies are included, because a running process
+/// whose first thread has ended looks like one.
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     pub pid: Pid,
@@ -104,7 +105,8 @@ impl Tree {
         Self { root, left_out: Vec::new() }
     }
 
-    /// Excludes the processes that are in the tree at this moment, and all their descendants, from later searches.
+    /// Excludes the processes that are in the tree at this moment, and all their descendants, from
+    /// later searches.
     pub fn leave_out_present(&mut self) {
         self.left_out = self.all().iter().map(Process::id).collect();
     }
@@ -114,8 +116,8 @@ impl Tree {
         self.walk(|_| true)
     }
 
-    /// All processes but the guard and the job of an inner `portalock run`. That run passes signals on by itself, so its job
-    /// would get them twice.
+    /// All processes but the guard and the job of an inner `portalock run`. That run passes signals
+    /// on by itself, so its job would get them twice.
     pub fn without_inner_runs(&self) -> Vec<Process> {
         self.walk(|one| !one.is_guard)
     }
@@ -123,7 +125,8 @@ impl Tree {
     /// Stops all processes that run, and returns them.
     pub fn stop(&self) -> Vec<Process> {
         let (mut seen, mut stopped) = (HashSet::new(), Vec::new());
-        // Repeat until no new process shows up, because a process can start another one before SIGSTOP reaches it.
+        // Repeat until no new process shows up, because a process can start another one before
+        // SIGSTOP reaches it.
         loop {
             let before = stopped.len();
             let new = self.all().into_iter().filter(|one| !one.is_stopped && seen.insert(one.id()));
@@ -144,8 +147,9 @@ impl Tree {
         let (mut found, mut parents) = (Vec::new(), vec![self.root]);
         while let Some(parent) = parents.pop() {
             let mut below = children.remove(&Some(parent)).unwrap_or_default();
-            // Siblings get their signals in the order of their ids, whichever thread has started them. A job can depend on that:
-            // a reader that outlives its writer takes the input for complete.
+            // Siblings get their signals in the order of their ids, whichever thread has started
+            // them. A job can depend on that: a reader that outlives its writer takes the input for
+            // complete.
             below.sort_by_key(|one| one.pid.as_raw_nonzero());
             parents.extend(below.iter().map(|one| one.pid));
             found.extend(below);
@@ -154,8 +158,8 @@ impl Tree {
     }
 }
 
-/// The processes that may be below `root`. Reading all processes is the last resort: on a large or busy host that takes so long
-/// that the next holder can start before the job is stopped.
+/// The processes that may be below `root`. Reading all processes is the last resort: on a large or
+/// busy host that takes so long that the next holder can start before the job is stopped.
 fn candidates(root: Pid) -> Vec<Process> {
     if !is_usable() {
         return Vec::new();
@@ -171,8 +175,8 @@ fn every_id() -> impl Iterator<Item = Pid> {
     entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
 }
 
-/// Whether /proc belongs to this pid namespace. The ids in another namespace's /proc mean other processes here, so signals
-/// would hit the wrong ones.
+/// Whether /proc belongs to this pid namespace. The ids in another namespace's /proc mean other
+/// processes here, so signals would hit the wrong ones.
 pub fn is_usable() -> bool {
     let own = std::process::id().to_string();
     !cfg!(like_macos)

@@ -28,9 +28,11 @@ use crate::{pause, voice};
 /// How long the server has to answer a ping after a problem.
 const PING_LIMIT: Duration = Duration::from_secs(2);
 
-/// How long a run that has not got the lock may ask the server for the reason: a pause, and for a person a period.
+/// How long a run that has not got the lock may ask the server for the reason: a pause, and for a
+/// person a period.
 const LOOK_LIMIT: Duration = Duration::from_millis(500);
-/// How long to wait for the server to confirm that this run has left the queue, before a signal such as Ctrl-Z stops it.
+/// How long to wait for the server to confirm that this run has left the queue, before a signal
+/// such as Ctrl-Z stops it.
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
 
 /// How the wait has ended.
@@ -95,15 +97,16 @@ fn acquire(
     waiting.until_it_ends(inbox)
 }
 
-/// Ends a wait that has failed. If the lock is only taken, reports why and returns the conflict exit code. Any other error is a
-/// failure.
+/// Ends a wait that has failed. If the lock is only taken, reports why and returns the conflict
+/// exit code. Any other error is a failure.
 fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, Failure> {
     if !matches!(error.status(), Status::Locked | Status::Timeout) {
         return Err(error.into());
     }
     tell_pause(client, arguments);
-    // An acquire behind another waiter does not learn of a pause that a client has stored on the server. So ask as an observer.
-    // Otherwise a cron job would be skipped during the pause without any message.
+    // An acquire behind another waiter does not learn of a pause that a client has stored on the
+    // server. So ask as an observer. Otherwise a cron job would be skipped during the pause without
+    // any message.
     if !arguments.reconnect
         && deferral::left().is_none()
         && let Ok(Some((name, found))) = Wanted::of(arguments).pause(client, LOOK_LIMIT)
@@ -116,7 +119,8 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
         say(error.message());
     }
     let is_skipped = explains_once_per(arguments);
-    // Ask as an observer, because the acquire does not learn the period of a holder that is still connected.
+    // Ask as an observer, because the acquire does not learn the period of a holder that is still
+    // connected.
     if (arguments.verbose || is_skipped)
         && let Ok(found) = Wanted::of(arguments).ask_for_obstacles(client, LOOK_LIMIT)
         && let Some(period) = found.period
@@ -129,7 +133,8 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
     Ok(WaitEnd::GivenUp(arguments.conflict_exit_code))
 }
 
-/// Whether a run with `--once-per` says what its period does. Under cron it stays silent, because each line would be a mail.
+/// Whether a run with `--once-per` says what its period does. Under cron it stays silent, because
+/// each line would be a mail.
 fn explains_once_per(arguments: &Run) -> bool {
     arguments.once_per().is_some() && (arguments.verbose || stderr().is_terminal())
 }
@@ -154,8 +159,8 @@ fn tell_further_periods(arguments: &Run) {
 fn tell_pause(client: &Client, arguments: &Run) {
     let Some(left) = deferral::take_new() else { return };
     let names: Vec<_> = arguments.names().map(|name| quote(name)).collect();
-    // Without `--reconnect`, only a pause that a client has stored on the server delays the run. `portalock evict` can end
-    // that.
+    // Without `--reconnect`, only a pause that a client has stored on the server delays the run.
+    // `portalock evict` can end that.
     let hint = if arguments.reconnect { client.pause_hint() } else { pause::REMEDY };
     say(&format!("{}: {}{hint}", names.join(" and "), pause::reason(left)));
 }
@@ -164,7 +169,8 @@ fn patience(arguments: &Run, spent: Duration) -> Wait {
     match arguments.limit() {
         None => Wait::Forever,
         Some(Duration::ZERO) => Wait::Once,
-        // Allow at least a millisecond, so that a run that was stopped beyond its time limit still takes a free lock.
+        // Allow at least a millisecond, so that a run that was stopped beyond its time limit still
+        // takes a free lock.
         Some(span) => Wait::For(span.saturating_sub(spent).max(Duration::from_millis(1))),
     }
 }
@@ -180,8 +186,8 @@ fn announce(arguments: &Run) {
         };
         say(&format!("acquiring {}, {what}", quote(&arguments.name)));
     }
-    // Warn if an outer run holds a lock that this one would wait for without a limit. A semaphore with enough permits for both
-    // runs needs no warning.
+    // Warn if an outer run holds a lock that this one would wait for without a limit. A semaphore
+    // with enough permits for both runs needs no warning.
     let has_room = |permits: u32| permits.saturating_sub(take) as usize >= outer_permits();
     if arguments.limit().is_some() || arguments.permits.is_some_and(has_room) {
         return;
@@ -203,13 +209,14 @@ struct Waiting<'a> {
     live: Live<'a>,
     faults: Faults,
     begun: Instant,
-    /// Whether the server has answered since the start. If it never has, a wait without a limit gives up. With `--campaign`
-    /// this starts as `true`, so that the run keeps waiting for the server.
+    /// Whether the server has answered since the start. If it never has, a wait without a limit
+    /// gives up. With `--campaign` this starts as `true`, so that the run keeps waiting for the
+    /// server.
     was_reached: bool,
     /// The signal that has ended the wait.
     signal: Option<Notice>,
-    /// A signal such as Ctrl-Z, by which the process stops itself once it has left the queue. A stopped waiter in the queue
-    /// would delay all others.
+    /// A signal such as Ctrl-Z, by which the process stops itself once it has left the queue. A
+    /// stopped waiter in the queue would delay all others.
     stop: Option<Signal>,
     /// The error that has ended the wait.
     failure: Option<Error>,
@@ -244,8 +251,9 @@ impl Waiting<'_> {
         }
     }
 
-    /// Handles the outcome of an acquire. If it was cancelled for a signal such as Ctrl-Z, stops the process, and begins a new
-    /// acquire when the process is continued. Returns the outcome of the wait, or `None` if the wait goes on.
+    /// Handles the outcome of an acquire. If it was cancelled for a signal such as Ctrl-Z, stops
+    /// the process, and begins a new acquire when the process is continued. Returns the outcome of
+    /// the wait, or `None` if the wait goes on.
     fn stop_if_asked(
         &mut self,
         outcome: Result<(), Error>,
@@ -262,8 +270,8 @@ impl Waiting<'_> {
         let _ = self.lock.release();
         self.live.erase();
         await_removals(self.lock);
-        // Flush before stopping, because a stopped process sends nothing. With RESP2, the command that leaves the queue may
-        // still wait for an earlier reply.
+        // Flush before stopping, because a stopped process sends nothing. With RESP2, the command
+        // that leaves the queue may still wait for an earlier reply.
         let _ = self.client.flush(LEAVE_LIMIT);
         voice::settle();
         self.handle_pending_signals(inbox);
@@ -275,16 +283,16 @@ impl Waiting<'_> {
             return Some(outcome);
         }
         if self.arguments.campaign {
-            // The password may have changed while the process was stopped. Let the acquire wait for the new password file, and
-            // not fail at once.
+            // The password may have changed while the process was stopped. Let the acquire wait for
+            // the new password file, and not fail at once.
             self.lock.note_lost_term();
         }
         let wait = patience(self.arguments, self.begun.elapsed());
         self.lock.begin_acquire(None, wait).map(|is_held| is_held.then_some(())).transpose()
     }
 
-    /// Handles the queued signals, and reports a pause, which the library would not report again. Other events belong to the
-    /// acquire that has ended, and are dropped.
+    /// Handles the queued signals, and reports a pause, which the library would not report again.
+    /// Other events belong to the acquire that has ended, and are dropped.
     fn handle_pending_signals(&mut self, inbox: &mut Inbox) {
         while let Some(news) = inbox.next(Some(Instant::now())) {
             match news {
@@ -328,10 +336,11 @@ impl Waiting<'_> {
         }
     }
 
-    /// Pings the server after a problem. If the host has several addresses and one of them does not answer, the ping
-    /// succeeds, and there is nothing to report.
+    /// Pings the server after a problem. If the host has several addresses and one of them does not
+    /// answer, the ping succeeds, and there is nothing to report.
     ///
-    /// A thread of its own does this, because a silent server must not delay signals or the grant of the lock.
+    /// A thread of its own does this, because a silent server must not delay signals or the grant
+    /// of the lock.
     fn ping_server(&mut self, trouble: Error, inbox: &Inbox) {
         let Some(left) = self.left() else {
             return;
@@ -342,13 +351,15 @@ impl Waiting<'_> {
             // Nobody receives the result if the wait has ended meanwhile, which does no harm.
             outbox.send(News::Ping(trouble, answer));
         });
-        // If no thread could be started, there is no ping. Count the server as reached, so that the run goes on waiting.
+        // If no thread could be started, there is no ping. Count the server as reached, so that the
+        // run goes on waiting.
         self.was_reached |= asked.is_err();
     }
 
-    /// Decides whether to go on waiting for the lock after the connection problem `error`. `answer` is the result of a test
-    /// `PING` to the server. If that has failed too, a server that was reached before may come back, so the wait goes on. If the
-    /// server was never reached, the wait goes on only if the user has set a time limit.
+    /// Decides whether to go on waiting for the lock after the connection problem `error`. `answer`
+    /// is the result of a test `PING` to the server. If that has failed too, a server that was
+    /// reached before may come back, so the wait goes on. If the server was never reached, the wait
+    /// goes on only if the user has set a time limit.
     fn handle_ping(&mut self, error: &Error, answer: Result<(), Error>) {
         let Err(trouble) = answer else {
             self.was_reached = true;
@@ -376,7 +387,8 @@ impl Waiting<'_> {
         }
     }
 
-    /// Reports a fault that the ping does not show. For example, the master answers, but too few sentinels name it.
+    /// Reports a fault that the ping does not show. For example, the master answers, but too few
+    /// sentinels name it.
     fn tell_lasting_fault(&mut self) {
         if let Some(message) = self.faults.check(self.lock.outage())
             && self.left().is_some()

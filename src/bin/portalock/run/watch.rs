@@ -20,8 +20,8 @@ use crate::news::{Inbox, News};
 use crate::output::{quote, say};
 use crate::signals::Notice;
 
-/// After the command has stopped, how long the rest of the job may run before the guard stops it too. An editor needs a moment
-/// to restore the terminal.
+/// After the command has stopped, how long the rest of the job may run before the guard stops it
+/// too. An editor needs a moment to restore the terminal.
 const TIME_TO_STOP: Duration = Duration::from_millis(200);
 /// After this time, portalock reports processes that outlast SIGKILL, and tries less often.
 const TIME_TO_DIE: Duration = Duration::from_secs(2);
@@ -30,10 +30,11 @@ const TIME_TO_DIE: Duration = Duration::from_secs(2);
 enum Phase {
     /// The command runs. The value is the latest signal that has asked it to end, if any.
     Running(Option<Notice>),
-    /// With `--hold-for-job`: the command has ended by itself with this status, and the rest of the job goes on under the lock.
+    /// With `--hold-for-job`: the command has ended by itself with this status, and the rest of the
+    /// job goes on under the lock.
     Outlasting { code: u8 },
-    /// The command has ended with this status, and the rest of the job has to end too. `was_asked` says that a signal has asked
-    /// the run to end since then; a second one kills the rest at once.
+    /// The command has ended with this status, and the rest of the job has to end too. `was_asked`
+    /// says that a signal has asked the run to end since then; a second one kills the rest at once.
     Ending { code: u8, was_asked: bool },
 }
 
@@ -58,9 +59,11 @@ pub struct Watch<'a> {
     lost: bool,
     /// With `--on-lost=stop`: whether only the command has got SIGTERM after the loss.
     has_spared_rest: bool,
-    /// A SIGCONT that is held back until the lock is known to be still held. Otherwise the job could resume after a loss.
+    /// A SIGCONT that is held back until the lock is known to be still held. Otherwise the job
+    /// could resume after a loss.
     resume: Option<Notice>,
-    /// With `--hold-for-job`: signals that came after the end of the command, but before its status was known.
+    /// With `--hold-for-job`: signals that came after the end of the command, but before its status
+    /// was known.
     late_signals: Vec<Notice>,
 }
 
@@ -98,12 +101,13 @@ impl<'a> Watch<'a> {
         })
     }
 
-    /// Waits until the lock may be released. Returns the exit status, and whether a loss was reported.
+    /// Waits until the lock may be released. Returns the exit status, and whether a loss was
+    /// reported.
     pub fn until_it_ends(mut self, inbox: &mut Inbox) -> (u8, bool) {
         loop {
             let change = self.job.state_change();
-            // Handle signals and losses before the command's change of state. They may have caused it, and decide whether the
-            // command counts as having ended by itself.
+            // Handle signals and losses before the command's change of state. They may have caused
+            // it, and decide whether the command counts as having ended by itself.
             while let Some(news) = inbox.next(Some(Instant::now())) {
                 match news {
                     News::Signal(notice) if self.is_late(notice) => self.late_signals.push(notice),
@@ -173,7 +177,8 @@ impl<'a> Watch<'a> {
         (needs_lock && !self.lost).then(|| self.deadline.next_look())
     }
 
-    /// Whether a signal has missed the command, and may be meant for its successor. SIGTERM and SIGINT reach the whole job anyway.
+    /// Whether a signal has missed the command, and may be meant for its successor. SIGTERM and
+    /// SIGINT reach the whole job anyway.
     fn is_late(&self, notice: Notice) -> bool {
         self.arguments.hold_for_job
             && matches!(self.phase, Phase::Running(_))
@@ -188,12 +193,14 @@ impl<'a> Watch<'a> {
                 orphans::reap();
                 self.job.guard.keep_running();
             }
-            // The guard sends SIGCONT because the command is running again, so there is nothing to pass on.
+            // The guard sends SIGCONT because the command is running again, so there is nothing to
+            // pass on.
             Signal::CONT if notice.sender == Some(self.job.guard.pid) => {}
             Signal::CONT => self.resume = Some(notice),
             _ if matches!(self.phase, Phase::Outlasting { .. }) => {
                 self.job.pass_on_to_remaining(notice);
-                // The guard reports only a stop of the command, and the shell waits for portalock to stop.
+                // The guard reports only a stop of the command, and the shell waits for portalock
+                // to stop.
                 if notice.signal == Signal::TSTP {
                     self.stopped();
                 }
@@ -210,12 +217,14 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Stops portalock after the command has stopped, if both share a process group on a terminal. The shell sees a job as
-    /// stopped only when portalock is stopped too. portalock must not stop before the command, because it has to keep the lock
-    /// alive while the command runs. Without a terminal, portalock keeps running, and keeps the lock.
+    /// Stops portalock after the command has stopped, if both share a process group on a terminal.
+    /// The shell sees a job as stopped only when portalock is stopped too. portalock must not stop
+    /// before the command, because it has to keep the lock alive while the command runs. Without a
+    /// terminal, portalock keeps running, and keeps the lock.
     fn stopped(&self) {
         let guard = self.job.guard;
-        // If portalock has yet to send the job a SIGKILL, it must not suspend itself, or it could not send that signal.
+        // If portalock has yet to send the job a SIGKILL, it must not suspend itself, or it could
+        // not send that signal.
         if !guard.shares_group || !matches!(self.kill, Kill::Never) {
             return;
         }
@@ -237,15 +246,17 @@ impl<'a> Watch<'a> {
             inbox.forget_reloads(self.deadline.grace);
         }
         self.deadline.refresh();
-        // After an eviction, or the loss of a permit or of one lock of a set, other clients can get the lock one grace from
-        // now. So count the job's grace from now, and not from the deadline.
+        // After an eviction, or the loss of a permit or of one lock of a set, other clients can get
+        // the lock one grace from now. So count the job's grace from now, and not from the
+        // deadline.
         if reason == LossReason::Evicted || !self.arguments.is_plain() {
             self.deadline.has_come();
         }
         let (now, limit) = (Instant::now(), self.deadline.limit());
         let then = match self.arguments.on_lost {
             OnLost::Ignore => "the command goes on without the lock",
-            // The grace is over, so another client may already run its job. This job gets no time to clean up.
+            // The grace is over, so another client may already run its job. This job gets no time
+            // to clean up.
             OnLost::Kill | OnLost::Stop if limit <= now => "portalock kills the command",
             on_lost => {
                 self.has_spared_rest = on_lost == OnLost::Stop && self.job.end_command();
@@ -265,16 +276,17 @@ impl<'a> Watch<'a> {
         self.lost && self.arguments.on_lost != OnLost::Ignore
     }
 
-    /// Whether the command has ended by itself, and not by a signal or a loss. Only then are its background processes left
-    /// running.
+    /// Whether the command has ended by itself, and not by a signal or a loss. Only then are its
+    /// background processes left running.
     fn is_own_end(&self, status: ExitStatus) -> bool {
         matches!(self.phase, Phase::Running(None))
             && status.signal().is_none()
             && !self.is_ended_by_loss()
     }
 
-    /// Whether the rest of the job goes on under the lock. Unlike in [`is_own_end`](Self::is_own_end), an earlier HUP or QUIT does
-    /// not count: a server that has reloaded its settings may replace itself later.
+    /// Whether the rest of the job goes on under the lock. Unlike in
+    /// [`is_own_end`](Self::is_own_end), an earlier HUP or QUIT does not count: a server that has
+    /// reloaded its settings may replace itself later.
     fn holds_on_after(&self, status: ExitStatus) -> bool {
         let is_told_to_stop =
             matches!(self.phase, Phase::Running(Some(notice)) if is_for_all(notice.signal));

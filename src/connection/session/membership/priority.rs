@@ -6,11 +6,13 @@ use crate::redis::server::Priority;
 /// What has led to the outputs of a contender.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trigger {
-    /// The attempt begins, and has sent no claim for a reservation. No other client waits for its commands, so they can stay in
-    /// the send queue, and be dropped from it if the acquire gives up.
+    /// The attempt begins, and has sent no claim for a reservation. No other client waits for its
+    /// commands, so they can stay in the send queue, and be dropped from it if the acquire gives
+    /// up.
     Start,
     Timer,
-    /// A message on the lock channel. If it is a ping, its sender may reap this connection unless the pong comes in time.
+    /// A message on the lock channel. If it is a ping, its sender may reap this connection unless
+    /// the pong comes in time.
     LockChannel,
     Other,
 }
@@ -24,8 +26,9 @@ pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
             Output::ListMembers | Output::Join { .. } | Output::Leave | Output::LeaveLine { .. },
             _,
         ) => Priority::Urgent,
-        // A reap scan repeats its notes and its search for members anyway, so these can wait. If they were urgent, they would
-        // delay the `CLIENT LIST` of other scans on this connection, until its reply is too old to reap by.
+        // A reap scan repeats its notes and its search for members anyway, so these can wait. If
+        // they were urgent, they would delay the `CLIENT LIST` of other scans on this connection,
+        // until its reply is too old to reap by.
         (Output::Note { .. } | Output::FindMembers, _) | (_, Trigger::Timer) => Priority::Poll,
         _ => Priority::Urgent,
     }

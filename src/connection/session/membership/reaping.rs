@@ -1,4 +1,5 @@
-//! The commands of a reap scan, and their replies: presence checks, notes, `CLIENT KILL`, and lists of connections.
+//! The commands of a reap scan, and their replies: presence checks, notes, `CLIENT KILL`, and lists
+//! of connections.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -61,8 +62,8 @@ impl Membership {
         is_old.then_some(Input::LongSilent(suspect))
     }
 
-    /// Handles the message that a waiter has stored a note about this connection's silence: removes that note. Returns `false`
-    /// for any other message.
+    /// Handles the message that a waiter has stored a note about this connection's silence: removes
+    /// that note. Returns `false` for any other message.
     pub(in crate::connection::session) fn remove_note<T: Transport>(
         &self,
         channel: &[u8],
@@ -87,14 +88,16 @@ impl Membership {
             "closing a connection that does not answer"
         );
         commands.kill(suspect.client);
-        // Remove the note without waiting for the reply to the kill: the acquire, or its process, may have ended by then.
+        // Remove the note without waiting for the reply to the kill: the acquire, or its process,
+        // may have ended by then.
         if let Some(id) = suspect.announced().and(suspect.id()) {
             commands.remove_note(&self.owner.names, id, None);
         }
         self.reaping().killed.push_back(suspect);
     }
 
-    /// Handles the answer to `CLIENT KILL`. The server ends a connection only if it still has subscriptions.
+    /// Handles the answer to `CLIENT KILL`. The server ends a connection only if it still has
+    /// subscriptions.
     pub(super) fn killed(&mut self, count: Result<u64, String>) {
         if let Err(words) = &count {
             self.report_refusal(rule::KILL, words);
@@ -111,12 +114,14 @@ impl Membership {
     }
 }
 
-/// The two `CLIENT LIST` steps of a reap scan: the first finds the suspects, and the second confirms them before the reap. Both
-/// cover only connections whose ids the waiter knows.
+/// The two `CLIENT LIST` steps of a reap scan: the first finds the suspects, and the second
+/// confirms them before the reap. Both cover only connections whose ids the waiter knows.
 ///
-/// An id is only a hint: ids start again after a restart, and a proxy may have its own. The name on the list decides.
+/// An id is only a hint: ids start again after a restart, and a proxy may have its own. The name on
+/// the list decides.
 impl Membership {
-    /// Remembers the id of the connection from which a ping or a pong has come, until its member leaves.
+    /// Remembers the id of the connection from which a ping or a pong has come, until its member
+    /// leaves.
     pub(in crate::connection::session) fn learn_client(&mut self, input: &Input, payload: &[u8]) {
         if !matches!(self.phase(), Phase::Joining | Phase::Waiting)
             || self.mutation().is(Mutant::ForgetClientIds)
@@ -177,8 +182,9 @@ impl Membership {
         self.reaping().lists.push_back(ListById { number, clients });
     }
 
-    /// Asks which of the listed connections are subscribed to their presence channels. The reply arrives after all pongs that the
-    /// server has received by then, so a member that has answered in time does not look silent.
+    /// Asks which of the listed connections are subscribed to their presence channels. The reply
+    /// arrives after all pongs that the server has received by then, so a member that has answered
+    /// in time does not look silent.
     pub(super) fn confirm(&mut self, number: u32, list: Vec<Listed>, commands: &mut Commands) {
         commands.after_messages();
         self.count_presence(&list, commands);
@@ -196,7 +202,8 @@ impl Membership {
             return self.end_list(number, None);
         };
         if text.lines().count() > clients.len() {
-            // The reply has more connections than were asked for. So the server ignores the ids, and sends a full list each time.
+            // The reply has more connections than were asked for. So the server ignores the ids,
+            // and sends a full list each time.
             self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
         }
         let list = ClientList::read(&text);
@@ -216,7 +223,8 @@ impl Membership {
         None
     }
 
-    /// Handles a server that does not know `CLIENT LIST ID`. The scan begins again, with the list cache.
+    /// Handles a server that does not know `CLIENT LIST ID`. The scan begins again, with the list
+    /// cache.
     pub(super) fn not_listed_by_id(&mut self) -> Option<Input> {
         self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
         let ListById { number, .. } = self.reaping().lists.pop_front()?;
@@ -226,8 +234,9 @@ impl Membership {
     }
 
     fn end_list(&mut self, number: u32, list: Option<Vec<Listed>>) -> Option<Input> {
-        // Learn from the listed ids how long the other members' reservations last, for a new master's pause. Claims alone may
-        // miss a silent holder: a claim reads only some entries, and not every join comes with a claim.
+        // Learn from the listed ids how long the other members' reservations last, for a new
+        // master's pause. Claims alone may miss a silent holder: a claim reads only some entries,
+        // and not every join comes with a claim.
         let times = list.iter().flatten().filter_map(|one| self.time_in(one.suspect.id()?));
         if let Some(longest) = times.max() {
             self.meet(longest);
@@ -249,9 +258,9 @@ impl Membership {
         candidates
     }
 
-    /// Asks the server which of the listed connections are members of this lock, by counting the subscribers of their presence
-    /// channels. Connections without such a channel are skipped. This connection's own channel is added last, so that the command
-    /// always names a channel.
+    /// Asks the server which of the listed connections are members of this lock, by counting the
+    /// subscribers of their presence channels. Connections without such a channel are skipped. This
+    /// connection's own channel is added last, so that the command always names a channel.
     fn count_presence(&self, list: &[Listed], commands: &mut Commands) {
         let with_presence = list.iter().map(|one| one.suspect).filter(|one| one.has_presence());
         let ids = with_presence.filter_map(|one| one.id()).chain([self.connection_id()]);
@@ -266,31 +275,34 @@ impl Membership {
     }
 }
 
-/// Removes the listed connections that are not members of this lock, because their presence channel has no subscriber. `followed`
-/// is the reply to [`Membership::count_presence`]: one flag for each connection that uses such a channel. Connections that use
-/// none are kept.
+/// Removes the listed connections that are not members of this lock, because their presence channel
+/// has no subscriber. `followed` is the reply to [`Membership::count_presence`]: one flag for each
+/// connection that uses such a channel. Connections that use none are kept.
 pub(super) fn present(mut list: Vec<Listed>, followed: &[bool]) -> Vec<Listed> {
     let mut followed = followed.iter();
     list.retain(|one| !one.suspect.has_presence() || followed.next() == Some(&true));
     list
 }
 
-/// How long to wait for the next full list after one that showed no new member. The wait grows, because no list can identify a
-/// subscriber whose connection lacks a member's name. Such a subscriber would otherwise cause full lists without end.
+/// How long to wait for the next full list after one that showed no new member. The wait grows,
+/// because no list can identify a subscriber whose connection lacks a member's name. Such a
+/// subscriber would otherwise cause full lists without end.
 const AFTER_MISS: Backoff = Backoff::from_millis(1_000, 16_000);
-/// A full list does not show which locks a shared connection has. If it has more shared connections than this, the waiter first
-/// counts their presence channels to find the members of its lock (a *sweep*). Otherwise it passes them all to the reap scan at
-/// once. Members that a sweep finds only later need a second scan, for which a short attempt may have no time.
+/// A full list does not show which locks a shared connection has. If it has more shared connections
+/// than this, the waiter first counts their presence channels to find the members of its lock (a
+/// *sweep*). Otherwise it passes them all to the reap scan at once. Members that a sweep finds only
+/// later need a second scan, for which a short attempt may have no time.
 const FEW_SHARED: usize = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// A reap scan must not act on a full list that is too old. The list's age counts from its arrival. But if it takes longer than
-/// this to arrive, the extra time counts as age too.
+/// A reap scan must not act on a full list that is too old. The list's age counts from its arrival.
+/// But if it takes longer than this to arrive, the extra time counts as age too.
 const DELIVERY: Duration = Duration::from_secs(1);
 
 /// A waiter looks in the list cache for members whose ids it does not know.
 ///
-/// The waiter polls for a new full list, so no connection has to wake another. An old full list can delay a reap, but cannot
-/// cause a wrong one, because the scan lists each suspect again before it reaps.
+/// The waiter polls for a new full list, so no connection has to wake another. An old full list can
+/// delay a reap, but cannot cause a wrong one, because the scan lists each suspect again before it
+/// reaps.
 impl Membership {
     pub(in crate::connection::session) fn set_list_cache(
         &mut self,
@@ -371,7 +383,8 @@ impl Membership {
         own <= now || self.with_list_cache(|list_cache| list_cache.plan_fetch(own) <= now)
     }
 
-    /// Forgets how far this waiter has searched the list cache for silent members. Called when a reap scan begins or ends.
+    /// Forgets how far this waiter has searched the list cache for silent members. Called when a
+    /// reap scan begins or ends.
     pub(super) fn reset_search(&mut self) {
         self.reaping().search = Search::default();
         if self.contender.is_resolved() || self.phase() == Phase::Held {
@@ -379,8 +392,9 @@ impl Membership {
         }
     }
 
-    /// Whether the waiter still waits for a sweep, which asks for each shared connection in the list cache whether it is a member
-    /// of this lock. Either the reply is still to come, or the client's rate limit holds the sweep back.
+    /// Whether the waiter still waits for a sweep, which asks for each shared connection in the
+    /// list cache whether it is a member of this lock. Either the reply is still to come, or the
+    /// client's rate limit holds the sweep back.
     fn awaits_sweep(&mut self, now: Instant) -> bool {
         let refused_at = self.reaping().search.refused_sweep;
         refused_at.is_some_and(|at| {
@@ -398,8 +412,9 @@ impl Membership {
                     || finds.contains(&one.suspect)
                     || search.found.contains(one)
             });
-            // A client may count only so many channels a second, and has used that up. So check only the shared connections that
-            // recent searches found as members. Mark the full list as unread (number 0), to check the rest when the limit allows.
+            // A client may count only so many channels a second, and has used that up. So check
+            // only the shared connections that recent searches found as members. Mark the full list
+            // as unread (number 0), to check the rest when the limit allows.
             search.refused_sweep = Some(revision);
             search.cached_list = 0;
         }
@@ -427,8 +442,9 @@ impl Membership {
         search.found = list;
     }
 
-    /// Confirms a scan's suspects on a server that cannot list connections by id. This needs a full list that was requested at
-    /// `since` or later, which is after the suspects' time to answer had run out.
+    /// Confirms a scan's suspects on a server that cannot list connections by id. This needs a full
+    /// list that was requested at `since` or later, which is after the suspects' time to answer had
+    /// run out.
     fn relist(&mut self, since: Instant, now: Instant, commands: &mut Commands) {
         let (name, number) = (self.connection_name(), self.reaping().list);
         let counts = |cached_list: &Arc<CachedClientList>| {
@@ -441,8 +457,8 @@ impl Membership {
         let mut list = self.others_of(&cached_list);
         let search = &mut self.reaping().search;
         search.found.retain(|one| list.contains(one));
-        // Only the suspects are taken from this full list. Forget that it was read, so that the next scan can still find the
-        // other members in it.
+        // Only the suspects are taken from this full list. Forget that it was read, so that the
+        // next scan can still find the other members in it.
         search.relists_since = None;
         search.cached_list = 0;
         let suspects = self.contender.suspects_on_trial().unwrap_or_default();
@@ -489,9 +505,10 @@ impl Membership {
         Some(cached_list)
     }
 
-    /// Gives a short attempt back the time that it has waited for a full list. Otherwise a TLS handshake or a distant server
-    /// could make every attempt time out before it has stored a note about the silent member. The time is given back twice at
-    /// most, because a scan needs at most two full lists.
+    /// Gives a short attempt back the time that it has waited for a full list. Otherwise a TLS
+    /// handshake or a distant server could make every attempt time out before it has stored a note
+    /// about the silent member. The time is given back twice at most, because a scan needs at most
+    /// two full lists.
     fn discount_wait(&mut self, since: Instant, now: Instant) {
         if self.reaping().discounts < 2 {
             self.reaping().discounts += 1;

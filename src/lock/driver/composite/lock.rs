@@ -1,5 +1,5 @@
-//! A lock object that is made of several ordinary locks, its parts. The keep-alive thread calls `Composite::follow_parts` whenever a part
-//! changes.
+//! A lock object that is made of several ordinary locks, its parts. The keep-alive thread calls
+//! `Composite::follow_parts` whenever a part changes.
 
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -34,7 +34,8 @@ pub(crate) struct Composite {
     alarm: Arc<Alarm>,
     /// Locked before the mutex of any connection, and never while a thread waits for the server.
     inner: Mutex<Inner>,
-    /// The present hold, for threads that must not wait for `inner`. It changes only under that mutex.
+    /// The present hold, for threads that must not wait for `inner`. It changes only under that
+    /// mutex.
     grant: Mutex<Option<Arc<Grant>>>,
 }
 
@@ -42,8 +43,8 @@ struct Inner {
     state: State,
     recipe: Box<dyn Recipe>,
     parts: BuiltParts,
-    /// The parts of the latest grant, with the numbers of their holds. Kept after a loss, so that their periods can be given
-    /// back.
+    /// The parts of the latest grant, with the numbers of their holds. Kept after a loss, so that
+    /// their periods can be given back.
     granted: Vec<(Arc<LockCore>, HoldId)>,
 }
 
@@ -65,7 +66,8 @@ struct Grant {
 }
 
 impl Composite {
-    /// Makes a composite, and builds its first `built` parts at once. The others are built at their first use.
+    /// Makes a composite, and builds its first `built` parts at once. The others are built at their
+    /// first use.
     pub(crate) fn new(
         pool: &Arc<Pool>,
         handle: Handle,
@@ -85,7 +87,8 @@ impl Composite {
         Ok(Arc::new(Self { handle, pool: pool.clone(), alarm, inner, grant: Mutex::default() }))
     }
 
-    /// Begins an acquire. `report` runs before the first step, and has to tell the handle where the result goes.
+    /// Begins an acquire. `report` runs before the first step, and has to tell the handle where the
+    /// result goes.
     fn begin(self: &Arc<Self>, mode: Mode, wait: Wait, report: impl FnOnce()) -> Result<HoldId> {
         if mode == Mode::Shared {
             let text = "a semaphore has no shared mode, and a lock set has a mode for each name";
@@ -110,7 +113,8 @@ impl Composite {
 
     /// Lets the recipe continue the acquire, or checks whether a part of the hold is lost.
     fn follow_parts(&self, inner: &mut Inner) {
-        // Clear the timer before reading the parts. Clearing it afterwards would drop the wake-up of a change in between.
+        // Clear the timer before reading the parts. Clearing it afterwards would drop the wake-up
+        // of a change in between.
         self.alarm.set(None);
         match inner.state {
             State::Acquiring(limit) => match inner.recipe.step(&mut inner.parts, limit) {
@@ -157,7 +161,8 @@ impl Composite {
         self.handle.acquired(Err(error));
     }
 
-    /// Ends the hold because one part is lost. The other parts stay held for the grace, while the program stops its work.
+    /// Ends the hold because one part is lost. The other parts stay held for the grace, while the
+    /// program stops its work.
     fn lose(&self, inner: &mut Inner, loss: Loss) {
         self.alarm.end();
         let grant = lock(&self.grant).take();
@@ -173,8 +178,8 @@ impl Composite {
         }
     }
 
-    /// Records that the hold ends at `hold_at_most` if a part has. A loss for another reason does not count, even if the other
-    /// parts have reached the limit since.
+    /// Records that the hold ends at `hold_at_most` if a part has. A loss for another reason does
+    /// not count, even if the other parts have reached the limit since.
     fn note_limit_of_parts(&self, grant: &Grant, loss: &Loss) {
         let has_expired =
             |core: &Arc<LockCore>| core.handle.has_reached_limit(core.handle.latest_hold());
@@ -256,8 +261,9 @@ impl Lockable for Composite {
         wait: Wait,
         mut done: Option<AcquiredCallback>,
     ) -> Result<HoldId> {
-        // If `begin` fails, the closure does not run, and `done` is dropped here, outside the mutex. Dropping a callback runs
-        // code of the program, which must not happen under the mutex.
+        // If `begin` fails, the closure does not run, and `done` is dropped here, outside the
+        // mutex. Dropping a callback runs code of the program, which must not happen under the
+        // mutex.
         self.begin(mode, wait, || self.handle.report_to(done.take()))
     }
 

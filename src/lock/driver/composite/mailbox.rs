@@ -1,4 +1,5 @@
-//! Collects the server's answers to the questions of a semaphore, such as a count of its used slots.
+//! Collects the server's answers to the questions of a semaphore, such as a count of its used
+//! slots.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -9,8 +10,8 @@ use crate::base::mutex::lock;
 use crate::connection::session::{Inquirer, Inquiry, Question, Response, SendBacklog};
 use crate::protocol::Names;
 
-/// Sends a recipe's questions on one connection, and collects the responses. Dropping the mailbox lets the connection skip the
-/// questions that it has not sent yet.
+/// Sends a recipe's questions on one connection, and collects the responses. Dropping the mailbox
+/// lets the connection skip the questions that it has not sent yet.
 pub(crate) struct Mailbox {
     pub(crate) connection: ConnectionId,
     inbox: Arc<Inbox>,
@@ -44,13 +45,15 @@ impl Mailbox {
         );
     }
 
-    /// Whether the latest question had to wait because the connection had too many unanswered commands.
+    /// Whether the latest question had to wait because the connection had too many unanswered
+    /// commands.
     pub(crate) fn is_delayed(&self) -> bool {
         lock(&self.inbox.backlog).as_ref().is_some_and(|backlog| backlog.is_window_full)
     }
 
-    /// Whether this mailbox's latest question had to wait behind other commands on its connection, and the server has answered
-    /// other questions since this function was last called. A missing answer then means that the server is busy, not silent.
+    /// Whether this mailbox's latest question had to wait behind other commands on its connection,
+    /// and the server has answered other questions since this function was last called. A missing
+    /// answer then means that the server is busy, not silent.
     pub(crate) fn moves_up(&self) -> bool {
         lock(&self.inbox.backlog).as_mut().is_some_and(SendBacklog::moves)
     }

@@ -1,5 +1,6 @@
-//! A lock object that is made of several ordinary locks, its parts. A [`Recipe`] of the layer `recipes` says which
-//! parts make a hold. This folder does the rest: the timeout, cancellation, loss, callbacks and events.
+//! A lock object that is made of several ordinary locks, its parts. A [`Recipe`] of the layer
+//! `recipes` says which parts make a hold. This folder does the rest: the timeout, cancellation,
+//! loss, callbacks and events.
 //!
 //! Start with `recipe`, then read `lock`.
 

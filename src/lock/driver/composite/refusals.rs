@@ -1,5 +1,6 @@
-//! Remembers what was recently refused to a client's semaphores: a permit, or the script for offers. The client keeps this,
-//! because most programs make a new lock object for each acquire, and each object would repeat the same costly commands.
+//! Remembers what was recently refused to a client's semaphores: a permit, or the script for
+//! offers. The client keeps this, because most programs make a new lock object for each acquire,
+//! and each object would repeat the same costly commands.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -16,13 +17,15 @@ pub(crate) enum Refused {
     Permit(String, u32),
 }
 
-/// The recent refusals, each with the time at which it expires. Forgetting one is safe: the client only asks the server again.
+/// The recent refusals, each with the time at which it expires. Forgetting one is safe: the client
+/// only asks the server again.
 #[derive(Debug, Default)]
 pub struct Refusals(Mutex<HashMap<Refused, Instant>>);
 
 impl Refusals {
-    /// Remembers a refusal until `until`. If the same refusal is still remembered, its time is not extended. Otherwise frequent
-    /// acquires would keep it alive, and the client would never ask the server again.
+    /// Remembers a refusal until `until`. If the same refusal is still remembered, its time is not
+    /// extended. Otherwise frequent acquires would keep it alive, and the client would never ask
+    /// the server again.
     pub(crate) fn note(&self, what: Refused, now: Instant, until: Instant) {
         let mut all = lock(&self.0);
         prune_if_full(&mut all, |end| now < *end);

@@ -224,8 +224,8 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
     };
     assert!(gap(1) < 5.0, "{} s", gap(1));
     assert!(gap(WAITERS - 1) <= 7.0, "{} s", gap(WAITERS - 1));
-    // One liveness check serves a block of 16 waiters, so only the block's shortest gap counts. In the worst case, each of the
-    // line's shortest gaps is in another block.
+    // One liveness check serves a block of 16 waiters, so only the block's shortest gap counts. In
+    // the worst case, each of the line's shortest gaps is in another block.
     let rate: f64 = (0..WAITERS.div_ceil(16)).map(|number| 1.0 / gap(number)).sum();
     assert!(rate < 4.0, "{rate} questions a second");
 }
@@ -272,8 +272,9 @@ fn a_wrong_count_does_not_move_a_waiter_ahead() {
     assert_eq!(*out, [902, 892].map(|ahead| Output::Queued { ahead }));
 }
 
-/// An acquire can time out only after it has been told its place in the queue. With a short timeout, a waiter in a short line is
-/// told that place when a member answers its liveness check. If nobody answers, it has to join the lock channel.
+/// An acquire can time out only after it has been told its place in the queue. With a short
+/// timeout, a waiter in a short line is told that place when a member answers its liveness check.
+/// If nobody answers, it has to join the lock channel.
 #[test]
 fn a_short_acquire_learns_its_place_only_from_a_sign_of_life() {
     for timeout in [0, 30].map(ms) {
@@ -303,7 +304,8 @@ fn a_waiter_leaves_the_line_before_its_timeout_and_follows_a_crossing_call() {
     assert_eq!(leaves().on(Input::Come(Come::UNCALLED))[..2], [Output::Unqueued, JOINS]);
 }
 
-/// The waiter drew its ticket at the start of its acquire, and then waited for other lock objects of its client to leave.
+/// The waiter drew its ticket at the start of its acquire, and then waited for other lock objects
+/// of its client to leave.
 #[test]
 fn a_ticket_drawn_before_the_join_keeps_its_place() {
     for (head, stays) in [(79, false), (81, true)] {

@@ -36,7 +36,8 @@ fn joined(members: u64, line: u64) -> Input {
     Input::Joined { members, writers: members, line }
 }
 
-/// Returns the output for ping `number`. With `subscribe`, it also drops the response channel of the previous ping.
+/// Returns the output for ping `number`. With `subscribe`, it also drops the response channel of
+/// the previous ping.
 fn asks(number: u32, exact: bool, subscribe: bool) -> Output {
     let drop = if subscribe { vec![number - 1] } else { vec![] };
     Output::Ask { number, exact, subscribe, drop, audience: ALL }
@@ -54,7 +55,8 @@ impl Bench {
         bench
     }
 
-    /// Returns a contender on the lock channel with `others`. Its first ping has been sent, echoed and counted.
+    /// Returns a contender on the lock channel with `others`. Its first ping has been sent, echoed
+    /// and counted.
     fn asking(wants: Mode, others: u64) -> Self {
         let mut bench = Self::new(wants);
         let outputs = bench.on(joined(others + 1, 0));
@@ -196,7 +198,8 @@ fn a_pong_before_the_echo_does_not_count() {
     assert_eq!(bench.pong(0, LOW, held(Mode::Exclusive)), [Output::Queued { ahead: 0 }]);
 }
 
-/// If a ping is published twice, a member that joined in between answers too. That must not hide the holder's missing answer.
+/// If a ping is published twice, a member that joined in between answers too. That must not hide
+/// the holder's missing answer.
 #[test]
 fn a_second_echo_causes_a_new_ping() {
     let mut bench = Bench::asking(Mode::Exclusive, 1);
@@ -224,7 +227,8 @@ fn readers_hold_together_and_wait_for_earlier_writers() {
     assert_eq!(bench.on(Input::Event(ChannelEvent::Left(LOW))), [Output::Granted]);
 }
 
-/// A reader's ping counts only the writers. Another reader's answer must not hide a writer's missing answer.
+/// A reader's ping counts only the writers. Another reader's answer must not hide a writer's
+/// missing answer.
 #[test]
 fn a_pong_of_a_reader_does_not_count_for_a_writer() {
     let mut bench = Bench::asking(Mode::Shared, 1);
@@ -388,8 +392,9 @@ fn the_server_is_blamed_for_a_late_ping_but_not_for_a_silent_member() {
     }
 }
 
-/// A waiter regularly counts the members to notice a crash, and only the ping of a waiter ahead postpones that. If any ping did,
-/// a stream of pings could keep the waiter from noticing that all members ahead have died.
+/// A waiter regularly counts the members to notice a crash, and only the ping of a waiter ahead
+/// postpones that. If any ping did, a stream of pings could keep the waiter from noticing that all
+/// members ahead have died.
 #[test]
 fn only_the_ping_of_a_waiter_ahead_replaces_a_count() {
     let mut bench = Bench::asking(Mode::Exclusive, 2);
@@ -409,7 +414,8 @@ fn only_the_ping_of_a_waiter_ahead_replaces_a_count() {
     }
 }
 
-/// Any client that may publish can send a call with the highest id. The next id must not wrap around and put the waiter first.
+/// Any client that may publish can send a call with the highest id. The next id must not wrap
+/// around and put the waiter first.
 #[test]
 fn the_id_after_the_highest_id_is_not_a_low_one() {
     let millis = |n: u128| HolderId(n << 80 | 0x7fff << 64);
@@ -479,8 +485,9 @@ fn waiters_leave_the_channel_for_the_turn_of_portalocker_3_2() {
     assert!(matches!(outputs[..], [Output::Pong { .. }, Output::BackOff { .. }]), "{outputs:?}");
 }
 
-/// A member of portalocker 4 needs an answer from all other members, which it never gets if there are many. So the holder gives
-/// foreign members a turn: it asks all waiters to back off for a while.
+/// A member of portalocker 4 needs an answer from all other members, which it never gets if there
+/// are many. So the holder gives foreign members a turn: it asks all waiters to back off for a
+/// while.
 #[test]
 fn a_holder_offers_a_turn_to_foreign_members_once() {
     let mut bench = Bench::new(Mode::Exclusive);
@@ -505,7 +512,8 @@ fn a_waiter_backs_off_for_the_turn_of_foreign_members() {
     bench.on(Input::Unsubscribed);
     assert_eq!(bench.contender.phase(), Phase::BackedOff);
     bench.fire(Timer::Count);
-    // Foreign members leave the lock channel between two attempts. So an empty channel must not end the waiter's back-off.
+    // Foreign members leave the lock channel between two attempts. So an empty channel must not end
+    // the waiter's back-off.
     assert_eq!(bench.on(Input::Counted { members: 0, audience: ALL }), []);
     assert!(matches!(bench.fire_only(Timer::Rejoin)[..], [_, Output::Join { number: 1, .. }]));
 }

@@ -25,7 +25,8 @@ fn calling(others: u64, listed: &[Suspect]) -> Bench {
     bench
 }
 
-/// Counts and pings again until the time of the silent members is over. Returns the number of further pings.
+/// Counts and pings again until the time of the silent members is over. Returns the number of
+/// further pings.
 fn until_judged(bench: &mut Bench, members: u64) -> u32 {
     let mut pings = 0;
     loop {
@@ -39,8 +40,8 @@ fn until_judged(bench: &mut Bench, members: u64) -> u32 {
     }
 }
 
-/// Lets the members' time to answer a reap scan run out. The contender then counts and lists them again, and gets `members` and
-/// `now` as the replies. Returns its `Reap` outputs.
+/// Lets the members' time to answer a reap scan run out. The contender then counts and lists them
+/// again, and gets `members` and `now` as the replies. Returns its `Reap` outputs.
 fn judges(bench: &mut Bench, members: u64, now: &[Suspect]) -> Vec<Output> {
     assert_eq!(bench.fire(Timer::ReapScan), [Output::Count(ALL)]);
     assert_eq!(bench.on(Input::Counted { members, audience: ALL }), [Output::ListMembers]);
@@ -56,15 +57,16 @@ fn a_member_is_ended_only_if_it_is_on_both_lists() {
     let called = bench.now;
     bench.pong(1, HIGH, waiting(Mode::Exclusive));
     until_judged(&mut bench, 3);
-    // A reap scan lists the members at its start and at its end. Member 5 has joined in between, so it is only on the second list
-    // and must not be reaped.
+    // A reap scan lists the members at its start and at its end. Member 5 has joined in between, so
+    // it is only on the second list and must not be reaped.
     let now = [&listed[..], &[suspect(5, HolderId(0x777))]].concat();
     let killed = judges(&mut bench, 3, &now);
     assert_eq!(killed, [Output::Reap(listed[0]), Output::Reap(legacy)]);
     assert_eq!(bench.now, called + TIMING.unavailable);
 }
 
-/// The count stays the same if one member dies before it answers and another joins. Only a new ping resolves that.
+/// The count stays the same if one member dies before it answers and another joins. Only a new ping
+/// resolves that.
 #[test]
 fn an_unanswered_ping_is_repeated_less_and_less_often() {
     let mut bench = calling(1, &[suspect(1, LOW)]);
@@ -322,7 +324,8 @@ fn a_scan_without_echoes_keeps_few_channels_and_counts_from_the_next_echo() {
         bench.on(Input::Asked { number, count: Count::Beside { receivers: 2, members: 2 } });
         bench.fire_only(Timer::AskAgain);
     }
-    // Ping 0 was sent before the list was made, so its echo must not start the members' time to answer.
+    // Ping 0 was sent before the list was made, so its echo must not start the members' time to
+    // answer.
     bench.on(Input::Ping(bench.own_ping(0)));
     assert_eq!(bench.contender.due(Timer::ReapScan), None);
     bench.run_ping(100, 1);

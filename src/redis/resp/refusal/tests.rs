@@ -3,8 +3,8 @@ use super::NamedCommand::{EvalSha, Hello, Ping};
 use super::Reason::*;
 use super::*;
 
-/// The errors of Redis 5.0 to 8.8 and Valkey 9.1, by their reason. `{user}` stands for the name of a user, and `{name}` for that
-/// of a key or a channel.
+/// The errors of Redis 5.0 to 8.8 and Valkey 9.1, by their reason. `{user}` stands for the name of
+/// a user, and `{name}` for that of a key or a channel.
 #[rustfmt::skip]
 const ERRORS: &[(Reason, Status, &[&str])] = &[
     (WrongPassword, Status::Auth, &[
@@ -118,9 +118,10 @@ const WITH_COMMAND: [(NamedCommand, &str); 6] = [
     (EvalSha, "NOPERM User {user} has no permissions to run the 'evalsha' command"),
 ];
 
-/// Returns copies of an error with different names in place of `{user}` and `{name}`. The names are the string literals of
-/// `refusal.rs`, so every word that the classifier looks for is tried as a name, even one that is added later. A user's name has
-/// no spaces, so it takes one word of a literal at a time.
+/// Returns copies of an error with different names in place of `{user}` and `{name}`. The names are
+/// the string literals of `refusal.rs`, so every word that the classifier looks for is tried as a
+/// name, even one that is added later. A user's name has no spaces, so it takes one word of a
+/// literal at a time.
 fn with_names(error: &str) -> Vec<String> {
     let code = include_str!("../refusal.rs").lines().filter(|line| !line.trim().starts_with("//"));
     let literals = Vec::from_iter(code.flat_map(|line| line.split('"').skip(1).step_by(2)));

@@ -90,7 +90,8 @@ fn dropped_futures_never_hold_the_lock_or_the_object() {
             drop(pending(waiter.hold_async(Wait::Forever)));
             let future = pending(waiter.hold_async(Wait::Forever));
             drop(hold);
-            // The first future is dropped after its grant, and the others at different times around it.
+            // The first future is dropped after its grant, and the others at different times around
+            // it.
             match round {
                 0 => assert!(wait_until(LONG, || waiter.is_held())),
                 _ => std::thread::sleep(std::time::Duration::from_micros(round * 20)),

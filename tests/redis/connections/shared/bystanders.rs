@@ -126,7 +126,8 @@ fn a_suspended_caller_stops_no_other_connection() {
     let server = Server::start();
     let (sharing, other) = (sharing_client(&server.url()), client(&server.url()));
     let leader = held(lock(&other, "leader"));
-    // The keep-alive thread has to serve their connection, and to end the second one at its timeout.
+    // The keep-alive thread has to serve their connection, and to end the second one at its
+    // timeout.
     let waiters = [(); 2].map(|()| [seldom_checked_lock(&sharing, "leader")]);
     let first = start_all(&waiters[0], Mode::Exclusive, Wait::Forever);
     let second = start_all(&waiters[1], Mode::Exclusive, crate::wait(1_500));

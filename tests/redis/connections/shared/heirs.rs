@@ -16,7 +16,8 @@ fn start(lock: &Lock, timeout: Duration) -> Receiver<Result<()>> {
     outcome
 }
 
-/// Starts three requests, and then `heir`. Cancels the three in their order, which counts as an overload.
+/// Starts three requests, and then `heir`. Cancels the three in their order, which counts as an
+/// overload.
 fn start_behind(earlier: &[Lock; 3], heir: &Lock, timeout: Duration) -> Receiver<Result<()>> {
     let outcomes = earlier.each_ref().map(|lock| start(lock, LONG));
     let outcome_of_heir = start(heir, timeout);
@@ -27,7 +28,8 @@ fn start_behind(earlier: &[Lock; 3], heir: &Lock, timeout: Duration) -> Receiver
     outcome_of_heir
 }
 
-/// Cancels requests while the server has not got their joins. Returns the next request, once that holds the lock.
+/// Cancels requests while the server has not got their joins. Returns the next request, once that
+/// holds the lock.
 fn heir_of(server: &Server, proxy: &Proxy, [first, second]: [LockOptions; 2]) -> Lock {
     let sharing = sharing_client(&proxy.url());
     let opens = sharing.lock("other", first.clone()).unwrap();

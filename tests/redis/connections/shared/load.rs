@@ -117,7 +117,8 @@ fn two_clients_with_backlogs_never_hold_the_same_lock() {
     }
 }
 
-/// Each silent member that goes causes a ping. The response channels stay while another member is silent.
+/// Each silent member that goes causes a ping. The response channels stay while another member is
+/// silent.
 #[test]
 fn a_waiter_leaves_more_than_255_channels_at_once() {
     let server = Server::start();

@@ -1,4 +1,5 @@
-//! The notes about silent members, with exactly the documented ACL rule, and between different logins.
+//! The notes about silent members, with exactly the documented ACL rule, and between different
+//! logins.
 
 use crate::support::Server;
 use crate::support::cut_off::{GRACE, Held, Kind, Topology, granted, pairs, side_by_side};

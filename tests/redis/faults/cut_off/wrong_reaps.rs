@@ -94,7 +94,8 @@ fn a_shared_connection_that_comes_and_goes_is_not_reaped() {
         // The last count can arrive in one piece with the release, which publishes too.
         if direction == Direction::ToServer && !text.contains(r#""message":"ping""#) {
             if visit.is_none() {
-                // With RESP2, the join is not sent before the last replies of the previous visit are there.
+                // With RESP2, the join is not sent before the last replies of the previous visit
+                // are there.
                 visitor.flush(LONG).unwrap();
             }
             visiting.silence(&[Direction::ToClient]);

@@ -17,8 +17,8 @@ const PART: usize = 16;
 /// How many such parts are measured in a long queue.
 const PARTS: usize = 16;
 
-/// The most commands of one hand-over, in a queue of any length. With RESP2, a called waiter runs one more script, which
-/// tells its successor whom it follows.
+/// The most commands of one hand-over, in a queue of any length. With RESP2, a called waiter runs
+/// one more script, which tells its successor whom it follows.
 fn most_commands() -> f64 {
     if has(Feature::Resp3) { 24.0 } else { 28.0 }
 }
@@ -53,7 +53,8 @@ fn cost_in_short_queue(server: &Server, waiters: usize) -> Cost {
         // The timers that run soon after a join must not count as the cost of a hand-over.
         std::thread::sleep(ms(200));
         holder.release().unwrap();
-        // The first waiters have taken their seats at rest, so their hand-overs would seem cheaper than those in a long queue.
+        // The first waiters have taken their seats at rest, so their hand-overs would seem cheaper
+        // than those in a long queue.
         crowd.drain(count);
         let part = hand_over(&mut meter, &crowd, count);
         crowd.drain(crowd.locks.len() - 2 * count);
@@ -121,7 +122,8 @@ fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
     std::thread::sleep(ms(500));
     let at_rest = meter.at_rest(ms(3_000));
     println!("at rest each sends {:.2} commands a second", at_rest.commands / 1000.0);
-    // Valkey 9 miscounts from 897 to 1,024 subscribers. The line then seems shorter, so its waiters ask the members sooner.
+    // Valkey 9 miscounts from 897 to 1,024 subscribers. The line then seems shorter, so its waiters
+    // ask the members sooner.
     let most = if has(Feature::TrueCounts) { 1.1 } else { 2.2 };
     assert!(at_rest.commands <= cost_of_waiting(1000, 1.0).max(most * 1000.0), "{at_rest:?}");
 
@@ -131,7 +133,8 @@ fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
     for number in 1..=30 {
         let drawn = tickets();
         late.begin_next(Mode::Exclusive, Wait::Forever);
-        // A newcomer is a member before it has a ticket, and until then a later one can overtake it.
+        // A newcomer is a member before it has a ticket, and until then a later one can overtake
+        // it.
         assert!(wait_until(LONG, || tickets() > drawn));
         meter.settle(NAME, 1001 + number);
     }

@@ -11,10 +11,12 @@ use crate::{LONG, client, ms};
 const COUNTER: &str = "crowd-lock-line";
 const WRITERS: u64 = 16;
 const GRANTS: u64 = 500;
-/// A waiter is passed once by each other writer, by the draws until the line is told, and by a line again.
+/// A waiter is passed once by each other writer, by the draws until the line is told, and by a line
+/// again.
 const MOST_PASSED: u64 = 10 * WRITERS;
 
-/// Writers at these URLs take turns, and `fault` happens early. Returns the most grants during one wait.
+/// Writers at these URLs take turns, and `fault` happens early. Returns the most grants during one
+/// wait.
 fn most_passed(urls: &[String], fault: impl FnOnce()) -> u64 {
     let grants = AtomicU64::new(0);
     let write = |url: &str| {

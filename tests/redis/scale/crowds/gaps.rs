@@ -10,7 +10,8 @@ use crate::support::worker::Worker;
 use crate::support::{Server, SetAtEnd, wait_until};
 use crate::{LONG, client, lone_lock, ms};
 
-/// The tickets between two waiters are those of others that have given up. The gaps end in blocks of each size.
+/// The tickets between two waiters are those of others that have given up. The gaps end in blocks
+/// of each size.
 #[test]
 fn waiters_keep_their_order_across_gaps_of_any_size() {
     const GAPS: [u64; 14] = [0, 0, 0, 0, 0, 14, 0, 240, 3, 4_000, 61_000, 0, 130_000, 17];

@@ -184,7 +184,8 @@ fn a_waiter_whose_user_is_deleted_waits_a_while_for_new_credentials() {
         let waiting = std::thread::spawn(move || waiter.acquire(Wait::Forever));
         assert!(wait_until(LONG, || client.stats().unwrap().waiting == 1
             && server.members("jobs") == 2));
-        // Each probe passes both members. After three, the waiter has read the holder's answer to its own ping.
+        // Each probe passes both members. After three, the waiter has read the holder's answer to
+        // its own ping.
         for _ in 0..3 {
             assert_eq!(client.holders("jobs", LONG).unwrap().len(), 2);
         }

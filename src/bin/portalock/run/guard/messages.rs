@@ -17,10 +17,11 @@ pub enum Order {
     Slots(Vec<u32>),
     /// Start the command, with this fencing token.
     Start(Option<u64>),
-    /// The job may run until this time, or without a limit. After it, the guard stops the job until it gets more time.
+    /// The job may run until this time, or without a limit. After it, the guard stops the job until
+    /// it gets more time.
     RunUntil(Option<Instant>),
-    /// portalock is about to stop itself, because the command has stopped. Send it SIGCONT when the command runs again. The
-    /// next `RunUntil` cancels this order.
+    /// portalock is about to stop itself, because the command has stopped. Send it SIGCONT when the
+    /// command runs again. The next `RunUntil` cancels this order.
     WakeMe,
     /// The run is over. End, and let the job's remaining processes run.
     Leave,
@@ -44,11 +45,12 @@ pub enum Report {
 /// The process at the other end has ended.
 pub struct Gone;
 
-/// One end of the socket between portalock and its guard. Calls do not block, except while they transfer a list of reservations
-/// or slots.
+/// One end of the socket between portalock and its guard. Calls do not block, except while they
+/// transfer a list of reservations or slots.
 pub struct Socket {
     stream: UnixStream,
-    /// An `Instant` cannot be sent, so times are sent as nanoseconds since this one, which both ends know.
+    /// An `Instant` cannot be sent, so times are sent as nanoseconds since this one, which both
+    /// ends know.
     epoch: Instant,
 }
 
@@ -116,8 +118,8 @@ impl Socket {
         }))
     }
 
-    /// Sends an order with a list, as its length and then its JSON text. One message for each item could fill the socket's
-    /// buffer.
+    /// Sends an order with a list, as its length and then its JSON text. One message for each item
+    /// could fill the socket's buffer.
     fn send_text(&self, kind: u8, text: serde_json::Result<Vec<u8>>) {
         let text = text.unwrap_or_default();
         self.send(kind, text.len() as u64);
@@ -145,8 +147,8 @@ impl Socket {
         self.stream.set_nonblocking(true).and(outcome)
     }
 
-    /// Sends a message of nine bytes, which the system does not split. Errors are ignored: if the other end is gone, the next
-    /// read says so.
+    /// Sends a message of nine bytes, which the system does not split. Errors are ignored: if the
+    /// other end is gone, the next read says so.
     fn send(&self, kind: u8, value: u64) {
         let mut bytes = [kind; 9];
         bytes[1..].copy_from_slice(&value.to_ne_bytes());

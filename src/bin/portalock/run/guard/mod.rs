@@ -1,8 +1,8 @@
 //! The guard: a process between portalock and the command.
 //!
-//! The guard adopts the job's orphans, so every process of the job stays its descendant. Signals to the process group of
-//! portalock do not reach the guard. So it can end the job when portalock is killed, and stop the job when portalock stalls.
-//! Otherwise the job would run without the lock.
+//! The guard adopts the job's orphans, so every process of the job stays its descendant. Signals to
+//! the process group of portalock do not reach the guard. So it can end the job when portalock is
+//! killed, and stop the job when portalock stalls. Otherwise the job would run without the lock.
 
 mod messages;
 mod process;
@@ -22,25 +22,29 @@ use crate::failure::Failure;
 
 pub use messages::{Gone, Order, Report, Socket};
 
-/// How long the guard may try to remove the reservations of a killed portalock before SIGALRM ends it.
+/// How long the guard may try to remove the reservations of a killed portalock before SIGALRM ends
+/// it.
 const REMOVAL_SECONDS: u32 = 10;
 
-/// The guard as portalock sees it. Dropping this value ends the guard, and leaves the job's remaining processes alone.
+/// The guard as portalock sees it. Dropping this value ends the guard, and leaves the job's
+/// remaining processes alone.
 pub struct Guard {
     pub pid: Pid,
     pub socket: Socket,
-    /// Whether the command is in the process group of portalock. Then signals of the terminal reach it directly.
+    /// Whether the command is in the process group of portalock. Then signals of the terminal reach
+    /// it directly.
     pub shares_group: bool,
-    /// The processes below portalock. If the guard is killed, portalock becomes the parent of the job, and finds its processes
-    /// here.
+    /// The processes below portalock. If the guard is killed, portalock becomes the parent of the
+    /// job, and finds its processes here.
     pub adopted: Tree,
-    /// The service manager, such as systemd. The guard sets the variables by which the job reaches it.
+    /// The service manager, such as systemd. The guard sets the variables by which the job reaches
+    /// it.
     pub manager: Manager,
 }
 
 impl Guard {
-    /// Starts the guard, which waits for [`Order::Start`]. `url` is the URL of the server. The guard makes a
-    /// `client` for it only if portalock is killed.
+    /// Starts the guard, which waits for [`Order::Start`]. `url` is the URL of the server. The
+    /// guard makes a `client` for it only if portalock is killed.
     ///
     /// # Errors
     /// The system allows no more processes or open files.
@@ -51,21 +55,21 @@ impl Guard {
     ) -> Result<Self, Failure> {
         let failed =
             |error| Failure::of_system(&error, exit::NOT_EXECUTABLE, "cannot start a process");
-        // A shell on a terminal stops and continues a job by its process group. So there the command has to stay in portalock's
-        // group.
+        // A shell on a terminal stops and continues a job by its process group. So there the
+        // command has to stay in portalock's group.
         let shares_group = std::fs::File::open("/dev/tty").is_ok();
         let (socket, other) = Socket::pair().map_err(failed)?;
         let (portalock, manager) = (getpid(), Manager::find());
         let mut adopted = Tree::below(portalock);
-        // If a shell has started portalock with `exec`, the shell's children are now those of portalock. They are no part of
-        // the job, and must not be killed with it.
+        // If a shell has started portalock with `exec`, the shell's children are now those of
+        // portalock. They are no part of the job, and must not be killed with it.
         if orphans::reap() {
             adopted.leave_out_present();
         }
         orphans::adopt();
-        // SAFETY: at the first fork there is no other thread. With `--campaign` there are threads at later forks, but the child
-        // needs no mutex that they may hold: it writes no log and no messages, and the library and the allocator are prepared
-        // for a fork.
+        // SAFETY: at the first fork there is no other thread. With `--campaign` there are threads
+        // at later forks, but the child needs no mutex that they may hold: it writes no log and no
+        // messages, and the library and the allocator are prepared for a fork.
         let forked = unsafe { libc::fork() };
         if forked < 0 {
             return Err(failed(io::Error::last_os_error()));
@@ -86,7 +90,8 @@ impl Guard {
         Ok(Self { pid, socket, shares_group, adopted, manager })
     }
 
-    /// Tells the guard the reservations of the hold, so that it can remove them if portalock is killed.
+    /// Tells the guard the reservations of the hold, so that it can remove them if portalock is
+    /// killed.
     pub fn entrust(&self, reservations: &[StoredEntry]) {
         if !reservations.is_empty() {
             self.keep_running();
@@ -94,7 +99,8 @@ impl Guard {
         }
     }
 
-    /// Why the guard has ended before it was told to start the command. The job has certainly not started then.
+    /// Why the guard has ended before it was told to start the command. The job has certainly not
+    /// started then.
     pub fn early_failure(&self) -> Option<Failure> {
         let why = match self.socket.next_report() {
             Ok(Some(Report::Failed(error))) => {
@@ -111,7 +117,8 @@ impl Guard {
 
     /// Continues the guard if somebody has stopped it.
     pub fn keep_running(&self) {
-        // Signal the guard only if it has not ended. Once its exit status is collected, another process may have its id.
+        // Signal the guard only if it has not ended. Once its exit status is collected, another
+        // process may have its id.
         if matches!(waitpid(Some(self.pid), WaitOptions::NOHANG), Ok(None)) {
             let _ = kill_process(self.pid, Signal::CONT);
         }
@@ -125,13 +132,14 @@ impl Guard {
     }
 }
 
-/// Removes the reservations of a killed portalock whose job has ended, so that the next run need not wait for them. If that
-/// fails, they expire.
+/// Removes the reservations of a killed portalock whose job has ended, so that the next run need
+/// not wait for them. If that fails, they expire.
 fn remove(reservations: &[StoredEntry], client: &dyn Fn() -> Option<Client>) {
     if reservations.is_empty() {
         return;
     }
-    // SAFETY: a plain system call. The alarm ends the guard if it hangs while it reads the client's files.
+    // SAFETY: a plain system call. The alarm ends the guard if it hangs while it reads the client's
+    // files.
     unsafe { libc::alarm(REMOVAL_SECONDS) };
     if let Some(client) = client() {
         let _ = client.remove_entries(reservations, release::RELEASE);
@@ -140,7 +148,8 @@ fn remove(reservations: &[StoredEntry], client: &dyn Fn() -> Option<Client>) {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        // After a panic the job may still run. So do not send `Leave`: the guard has to end the job when portalock exits.
+        // After a panic the job may still run. So do not send `Leave`: the guard has to end the job
+        // when portalock exits.
         if !std::thread::panicking() {
             self.end();
             self.manager.finish();

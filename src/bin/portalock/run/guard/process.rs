@@ -17,12 +17,12 @@ use crate::run::spawn::{Setup, spawn};
 use crate::run::tree::{self, LOOK_EVERY, Process, Tree};
 use crate::signals::{Notice, Signals};
 
-/// The delays between attempts to kill the job. They grow, because a process of another user cannot be killed, and the attempts
-/// then go on until it exits.
+/// The delays between attempts to kill the job. They grow, because a process of another user cannot
+/// be killed, and the attempts then go on until it exits.
 const KILL_EVERY: Backoff = Backoff::from_millis(1, 10_000);
 
-/// Starts the command when portalock says so, and guards it until portalock has ended. If portalock was killed and no process
-/// of the job is left, returns the reservations that have to be removed.
+/// Starts the command when portalock says so, and guards it until portalock has ended. If portalock
+/// was killed and no process of the job is left, returns the reservations that have to be removed.
 ///
 /// # Errors
 /// The command cannot be started.
@@ -35,8 +35,9 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
     }
     let (mut early, mut until, mut slots, mut reservations) = (None, None, Vec::new(), Vec::new());
     let token = loop {
-        // portalock does not pass on the terminal's signals, because they reach the command directly. A Ctrl-C just before the
-        // command starts would then be lost. Remember it, to send it after the start.
+        // portalock does not pass on the terminal's signals, because they reach the command
+        // directly. A Ctrl-C just before the command starts would then be lost. Remember it, to
+        // send it after the start.
         early = signals
             .pending()
             .filter(|notice| notice.is_from_system && notice.is_end())
@@ -54,9 +55,10 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
     };
     let command = spawn(setup, token, &slots)?;
     if setup.shares_group {
-        // Move the guard out of the terminal's session, or Ctrl-Z could stop the job for good. If no shell could continue a
-        // process group, the system protects it by ignoring Ctrl-Z. It takes that to be so if no process of the group has a
-        // parent in another group of the same session. The guard, as the job's parent, would remove that protection.
+        // Move the guard out of the terminal's session, or Ctrl-Z could stop the job for good. If
+        // no shell could continue a process group, the system protects it by ignoring Ctrl-Z. It
+        // takes that to be so if no process of the group has a parent in another group of the same
+        // session. The guard, as the job's parent, would remove that protection.
         let _ = setsid();
     }
     let job = Processes::new(command, setup.shares_group, Tree::below(getpid()));
@@ -80,7 +82,8 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
 /// Whether the job may run.
 enum RunLimit {
     Until(Option<Instant>),
-    /// The time for which the job may run has passed, and the guard has stopped these processes of the job.
+    /// The time for which the job may run has passed, and the guard has stopped these processes of
+    /// the job.
     Over(Vec<Process>),
 }
 
@@ -105,8 +108,8 @@ struct Guarding<'a> {
 
 impl Guarding<'_> {
     fn until_the_end(&mut self, signals: &mut Signals, on_lost: OnLost) -> Result<(), Gone> {
-        // Read all waiting orders, and apply only the last `RunUntil`. Applying one can take longer than portalock needs to
-        // send the next, so the guard would fall behind.
+        // Read all waiting orders, and apply only the last `RunUntil`. Applying one can take longer
+        // than portalock needs to send the next, so the guard would fall behind.
         let mut latest = None;
         loop {
             match self.socket.next_order() {
@@ -141,8 +144,8 @@ impl Guarding<'_> {
     fn set_limit(&mut self, until: Option<Instant>) {
         if let RunLimit::Over(stopped) = &mut self.limit {
             if until.is_some_and(|until| until <= Instant::now()) {
-                // The job was stopped because its time to run was over, and the new time has passed too. Stop it again, because a
-                // shell may have sent it SIGCONT meanwhile.
+                // The job was stopped because its time to run was over, and the new time has passed
+                // too. Stop it again, because a shell may have sent it SIGCONT meanwhile.
                 return stopped.extend(self.job.tree.stop());
             }
             // Continue children before their parents, so that no parent finds its child stopped.
@@ -163,8 +166,9 @@ impl Guarding<'_> {
         None
     }
 
-    /// After `WakeMe`, sends portalock SIGCONT if the command runs again, because somebody may have continued only the command.
-    /// Returns when to repeat that: the signal has no effect if it comes before portalock has stopped.
+    /// After `WakeMe`, sends portalock SIGCONT if the command runs again, because somebody may have
+    /// continued only the command. Returns when to repeat that: the signal has no effect if it
+    /// comes before portalock has stopped.
     fn wake_portalock(&self) -> Option<Instant> {
         (self.wakes_portalock && self.command != CommandState::Stopped).then(|| {
             let _ = kill_process(self.portalock, Signal::CONT);
@@ -172,10 +176,12 @@ impl Guarding<'_> {
         })
     }
 
-    /// Passes a signal from the job on to portalock: `kill $PPID` reaches the guard, but is meant for portalock. Signals of
-    /// other senders, such as a service manager, are dropped, because those signal portalock too.
+    /// Passes a signal from the job on to portalock: `kill $PPID` reaches the guard, but is meant
+    /// for portalock. Signals of other senders, such as a service manager, are dropped, because
+    /// those signal portalock too.
     fn pass_up(&self, notice: Notice) {
-        // A sender such as /bin/kill has exited before it can be looked up, so an unknown sender counts as part of the job.
+        // A sender such as /bin/kill has exited before it can be looked up, so an unknown sender
+        // counts as part of the job.
         let may_be_job = |sender| self.job.contains(sender) || Process::find(sender).is_none();
         if notice.sender.is_some_and(|sender| sender != self.portalock && may_be_job(sender)) {
             let _ = kill_process(self.portalock, notice.signal);
@@ -210,7 +216,8 @@ impl Guarding<'_> {
         }
     }
 
-    /// Ends the job as `--on-lost` says, after portalock was killed. Nothing keeps the lock alive for the job any more.
+    /// Ends the job as `--on-lost` says, after portalock was killed. Nothing keeps the lock alive
+    /// for the job any more.
     fn end_job(&mut self, on_lost: OnLost) {
         match on_lost {
             OnLost::Kill | OnLost::Stop => {
@@ -224,8 +231,8 @@ impl Guarding<'_> {
             OnLost::Term => {
                 self.job.signal_all(Signal::TERM);
                 self.job.signal_all(Signal::CONT);
-                // Wait for the job. If the guard exited now, the system would send the command a second SIGTERM, its
-                // parent-death signal.
+                // Wait for the job. If the guard exited now, the system would send the command a
+                // second SIGTERM, its parent-death signal.
                 while wait(WaitOptions::empty()).is_ok() {}
                 self.collect();
             }

@@ -1,4 +1,5 @@
-//! Notifications for a service manager, as in sd_notify(3). portalock reports its own status, and passes on those of the job.
+//! Notifications for a service manager, as in sd_notify(3). portalock reports its own status, and
+//! passes on those of the job.
 
 #[cfg(all(target_os = "linux", not(like_macos)))]
 mod pid_variables;
@@ -23,8 +24,8 @@ use crate::service::{self, SOCKET_VARIABLE};
 
 /// The time between two messages while no job runs.
 const EVERY: Duration = Duration::from_secs(1);
-/// Extends the manager's start timeout to 90 s from now, which is systemd's default. So the wait for the lock does not use up
-/// the time that the job has for its start.
+/// Extends the manager's start timeout to 90 s from now, which is systemd's default. So the wait
+/// for the lock does not use up the time that the job has for its start.
 const MORE_TIME: &str = "EXTEND_TIMEOUT_USEC=90000000\n";
 
 /// The service manager, if there is one. Without it, nothing here has an effect.
@@ -56,16 +57,16 @@ impl Manager {
         #[cfg(all(target_os = "linux", not(like_macos)))]
         if let Some(relay) = &self.relay {
             job.env(SOCKET_VARIABLE, relay.name());
-            // `WATCHDOG_PID` has the id of portalock. If the job saw it, it would conclude that the watchdog is not its own,
-            // and send no signs of life.
+            // `WATCHDOG_PID` has the id of portalock. If the job saw it, it would conclude that the
+            // watchdog is not its own, and send no signs of life.
             if relay.has_watchdog() {
                 job.env_remove(socket::WATCHDOG_VARIABLE);
             }
         }
     }
 
-    /// While no job runs, sends the status `doing` to the manager every second, so that the manager does not time out. That
-    /// ends when the result is dropped.
+    /// While no job runs, sends the status `doing` to the manager every second, so that the manager
+    /// does not time out. That ends when the result is dropped.
     pub fn standby(&self, doing: &str, arguments: &Run) -> Standby {
         let Some(socket) = self.socket.clone() else { return Standby(None) };
         let status = status(doing, arguments);
@@ -104,8 +105,8 @@ impl Manager {
 pub struct Standby(Option<(Arc<Socket>, Sender<()>, JoinHandle<()>)>);
 
 impl Standby {
-    /// Confirms a reload (SIGHUP) while no job runs that could do so. With `Type=notify-reload` the manager waits for these two
-    /// messages.
+    /// Confirms a reload (SIGHUP) while no job runs that could do so. With `Type=notify-reload` the
+    /// manager waits for these two messages.
     pub fn confirm_reload(&self) {
         let Some((socket, ..)) = &self.0 else { return };
         if !service::is_ready() {
@@ -135,8 +136,8 @@ fn status(doing: &str, arguments: &Run) -> String {
 }
 
 fn message(status: &str) -> String {
-    // Ask for more time only until the service is ready. After that, `EXTEND_TIMEOUT_USEC` would extend the wrong limits: the
-    // timeout of a stop or a reload, or `RuntimeMaxSec`.
+    // Ask for more time only until the service is ready. After that, `EXTEND_TIMEOUT_USEC` would
+    // extend the wrong limits: the timeout of a stop or a reload, or `RuntimeMaxSec`.
     let more_time = if service::is_ready() { "" } else { MORE_TIME };
     let watchdog =
         if has_watchdog() || service::asked_for_watchdog() { "WATCHDOG=1\n" } else { "" };

@@ -1,4 +1,5 @@
-//! Passes the job's notifications on as those of portalock. By default the manager listens only to the main process.
+//! Passes the job's notifications on as those of portalock. By default the manager listens only to
+//! the main process.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -23,7 +24,8 @@ use super::socket::{Socket, has_watchdog};
 use crate::run::tree::Tree;
 use crate::service;
 
-/// The most bytes that the manager accepts in one message, and the most descriptors that Linux passes.
+/// The most bytes that the manager accepts in one message, and the most descriptors that Linux
+/// passes.
 const MAX_BYTES: usize = 4096;
 const MAX_FILES: usize = 253;
 
@@ -40,7 +42,8 @@ impl Relay {
     pub(super) fn open(manager: Arc<Socket>) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
         sockopt::set_socket_passcred(&socket, true)?;
-        // Let the system choose an abstract socket name. A socket file would stay behind if portalock is killed.
+        // Let the system choose an abstract socket name. A socket file would stay behind if
+        // portalock is killed.
         bind(&socket, &SocketAddrUnix::new_unnamed())?;
         let address = socket.local_addr()?;
         let name = address.as_abstract_name().ok_or(io::ErrorKind::AddrNotAvailable)?;
@@ -54,14 +57,14 @@ impl Relay {
         &self.name
     }
 
-    /// Whether the manager expects signs of life from portalock. This is stored, because the guard has another process id, and
-    /// could not tell from the environment.
+    /// Whether the manager expects signs of life from portalock. This is stored, because the guard
+    /// has another process id, and could not tell from the environment.
     pub fn has_watchdog(&self) -> bool {
         self.has_watchdog
     }
 
-    /// Starts the thread that passes the job's messages on. `may_go_on` says whether portalock may keep running after the
-    /// command, as with `--campaign`, `--hold-for-job` or a period.
+    /// Starts the thread that passes the job's messages on. `may_go_on` says whether portalock may
+    /// keep running after the command, as with `--campaign`, `--hold-for-job` or a period.
     pub fn start(&self, may_go_on: bool) {
         let (socket, manager) = (self.socket.clone(), self.manager.clone());
         let pass_on = move || {
@@ -85,14 +88,15 @@ impl Relay {
 
 struct Message {
     text: Vec<u8>,
-    /// The file descriptors that came with the message. The service manager stores them, or closes them to confirm that it has
-    /// read all earlier messages (sd_notify_barrier(3)).
+    /// The file descriptors that came with the message. The service manager stores them, or closes
+    /// them to confirm that it has read all earlier messages (sd_notify_barrier(3)).
     files: Vec<OwnedFd>,
     sender: UCred,
 }
 
 impl Message {
-    /// Waits for the job's next message. Returns `None` once [`Relay::finish`] has shut the socket down.
+    /// Waits for the job's next message. Returns `None` once [`Relay::finish`] has shut the socket
+    /// down.
     fn receive(socket: &UnixDatagram) -> Option<Self> {
         let mut text = vec![0; MAX_BYTES];
         let mut space =
@@ -119,9 +123,9 @@ impl Message {
         Some(Self { text, files, sender: sender? })
     }
 
-    /// Whether to trust the sender: every user of this host can send to an abstract socket. Root and portalock's own user are
-    /// always trusted, because they could kill portalock anyway, and the sender may have exited. Any other sender has to be one
-    /// of the job's processes.
+    /// Whether to trust the sender: every user of this host can send to an abstract socket. Root
+    /// and portalock's own user are always trusted, because they could kill portalock anyway, and
+    /// the sender may have exited. Any other sender has to be one of the job's processes.
     fn is_from_the_job(&self) -> bool {
         let UCred { pid, uid, .. } = self.sender;
         uid.is_root()
@@ -129,13 +133,16 @@ impl Message {
             || Tree::below(getpid()).all().iter().any(|one| one.pid == pid)
     }
 
-    /// Removes the lines that are true of the job but not of portalock, in whose name the manager gets the message.
+    /// Removes the lines that are true of the job but not of portalock, in whose name the manager
+    /// gets the message.
     fn adopt(&mut self, may_go_on: bool) {
         let is_true = |line: &&[u8]| match line.trim_ascii_end() {
-            // Drop `STOPPING=1` if the run can outlast the job. The manager would count the service as stopping for good: it
-            // would send no signal for a real stop, and kill the run after its timeout.
+            // Drop `STOPPING=1` if the run can outlast the job. The manager would count the service
+            // as stopping for good: it would send no signal for a real stop, and kill the run after
+            // its timeout.
             b"STOPPING=1" => !may_go_on,
-            // portalock has to stay the main process: it holds the lock, and its signals end the job.
+            // portalock has to stay the main process: it holds the lock, and its signals end the
+            // job.
             line => !line.starts_with(b"MAINPID"),
         };
         let lines: Vec<_> =

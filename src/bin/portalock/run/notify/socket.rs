@@ -11,8 +11,8 @@ use std::time::Duration;
 /// The variable in which the service manager names the process that has to send `WATCHDOG=1`.
 pub(super) const WATCHDOG_VARIABLE: &str = "WATCHDOG_PID";
 
-/// An unconnected socket, which sends each message to the service manager's address. A connected one would stop working when
-/// the manager restarts and opens its socket anew.
+/// An unconnected socket, which sends each message to the service manager's address. A connected
+/// one would stop working when the manager restarts and opens its socket anew.
 pub(super) struct Socket {
     pub(super) own: UnixDatagram,
     pub(super) manager: SocketAddr,
