@@ -57,7 +57,10 @@ fn a_held_lock_has_an_id_and_a_client_name() {
 fn a_single_attempt_returns_locked_at_once() {
     let server = Server::start();
     let holder = lone_lock(&server.url(), "jobs");
-    let other = lone_lock(&server.url(), "jobs");
+    // An attempt that waited for any of its timeouts would take minutes.
+    let mut options = LockOptions::new();
+    options.timeout(Wait::For(LONG * 9)).unwrap().unavailable_timeout(LONG * 9).unwrap();
+    let other = client(&server.url()).lock("jobs", options).unwrap();
     other.try_acquire().unwrap();
     other.release_wait(LONG).unwrap();
     holder.acquire(wait(5_000)).unwrap();

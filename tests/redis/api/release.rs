@@ -236,6 +236,10 @@ fn a_release_with_a_short_limit_times_out() {
 /// An event loop releases locks like this.
 #[test]
 fn a_release_that_may_not_wait_keeps_the_connection() {
+    without_replies(MINUTES, |_, lock, path| {
+        let release = || assert_eq!(status(lock.release_wait(ms(0))), Status::Timeout);
+        assert_returns_without_a_reply(path, release);
+    });
     over_a_slow_path(|server, lock| {
         let number = |server: &Server, lock: &Lock| {
             let (clients, name) = (server.clients(), lock.client_name().unwrap());
@@ -244,9 +248,7 @@ fn a_release_that_may_not_wait_keeps_the_connection() {
         };
         let before = number(server, &lock);
         for _ in 0..3 {
-            let (released, took) = span_of(|| lock.release_wait(ms(0)));
-            assert_eq!(status(released), Status::Timeout);
-            assert!(took < at_most(TRIP / 2), "{took:?}");
+            assert_eq!(status(lock.release_wait(ms(0))), Status::Timeout);
             lock.acquire(wait(5_000)).unwrap();
             assert_eq!(number(server, &lock), before);
         }
