@@ -156,6 +156,24 @@ fn nobody_is_reaped_through_a_proxy_that_loses_messages() {
 }
 
 #[test]
+fn a_holder_whose_pong_is_lost_is_asked_again_long_before_its_time_is_over() {
+    let server = Server::start();
+    // The first loss puts the holder on trial.
+    let mut losses = 0..2;
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() && piece.has(r#""held""#) && losses.next().is_some() {
+            piece.replace("$37\r\njobs", "$37\r\nlost");
+        }
+    });
+    let holder = command(&proxy.url(), "run --session-timeout 1h jobs -c");
+    let holder = holder.arg("echo holds; exec sleep 600").start();
+    holder.await_out("holds");
+    let ended = command(&server.url(), "reap --all").run();
+    assert!(ended.code() == 0 && ended.took > Duration::from_secs(1), "{ended:?}");
+    assert_eq!(server.members("jobs"), 1);
+}
+
+#[test]
 fn a_user_without_the_right_is_refused_and_told_of_the_remedy() {
     needs!(ChannelRules);
     let servers = [Server::start()];
