@@ -195,11 +195,11 @@ fn without_a_waiter_a_patrol_allows_a_minute_or_any_longer_time() {
         for seed in 1..=8 {
             let mut dice = Dice::with_seed(seed);
             let timeouts = session(announced * SECOND, 0);
-            let mut setup = silent_holder(&mut dice, timeouts, 0, HELD, 200 * SECOND);
-            // If the holder tried again after its loss, it would be the waiter.
-            setup.actors[0].think = (200 * SECOND, 200 * SECOND);
+            let setup = silent_holder(&mut dice, timeouts, 0, HELD, 200 * SECOND);
             let mut world = World::with_operator(setup, dice);
             world.run_until(HELD + MS, |_| false);
+            // If the holder tried again after its loss, it would be the waiter.
+            world.setup.actors[0].think = (200 * SECOND, 200 * SECOND);
             let begun = world.instant(1);
             if world.reap_all(own * SECOND) == 1 {
                 let took = (world.instant(1) - begun).as_secs();
