@@ -119,7 +119,7 @@ impl Bench {
     pub fn standby(&mut self) {
         let waited = self.pick(Duration::from_secs(30), BRIEFLY);
         // The steps of 25 ms spread the crashes over the waiter's interval.
-        let crash = |i| self.take_over(OURS, libc::SIGKILL, 100 + 25 * i, waited);
+        let crash = |i: usize| self.take_over(OURS, libc::SIGKILL, 100 + 25 * i, waited);
         let worst = time(quantile(&mut side_by_side(0..self.pick(50, 1), crash), 1.0));
         self.report.table("after a crash, portalock");
         self.report.cell("for a standby that has waited for 30 s", "worst of 50", worst.clone());
