@@ -109,6 +109,13 @@ fn a_visitor_keeps_its_place() {
     }
 }
 
+/// In this seed a waiter rejoins with a higher id, while the next one comes from the line.
+#[test]
+fn a_waiter_that_rejoins_keeps_its_place() {
+    let (overtaken, _) = run(126, &[], None);
+    assert!(overtaken <= ARRIVAL, "overtaken by {overtaken:.1} round trips");
+}
+
 #[test]
 #[ignore = "long: ./dev soak sim"]
 fn soak_finds_no_line_out_of_order_and_no_idle_lock() {
