@@ -27,7 +27,9 @@ class JobShardsTest < JobsCase
   end
 
   def test_neither_a_further_load_nor_an_unreported_one_spoils_a_fresh_record
-    %w[ComparingAccount RawAccount].each { |model| assert_equal "101", seen("#{model}, look_up: :default"), model }
+    %w[ComparingAccount RawAccount EnumeratingAccount].each do |model|
+      assert_equal "101", seen("#{model}, look_up: :default"), model
+    end
   end
 
   def test_the_reload_switches_only_the_models_that_the_look_up_has_switched

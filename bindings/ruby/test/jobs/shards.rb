@@ -64,6 +64,7 @@ class ReplicatedAccount < Account
   attribute :fee, :integer
   attribute :available, :integer
   after_find { self.available = balance }
+  after_find { clear_changes_information }
 
   def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { select("*, 0 AS fee").find(id) }
 
@@ -78,6 +79,11 @@ end
 # A model whose +find+ queries in a way that Rails does not report as a load.
 class RawAccount < Account
   def self.find(_id) = instantiate(connection.select_one("SELECT * FROM accounts"))
+end
+
+# A model whose +find+ queries in another fiber.
+class EnumeratingAccount < Account
+  def self.find(id) = where(id:).find_each.next
 end
 
 # A model that queries the database without shards each time a record is loaded.

@@ -7,14 +7,27 @@ module Portalock
   # Records where a model's own +find+ reads, so that {RecordLookUp} can tell a fresh record from a stale one.
   # @api private
   class QueryLog
-    # Passes the notifications of Active Record to the log that records in this fiber. It stays subscribed, because
-    # Rails can deadlock if one thread subscribes or unsubscribes while another one queries.
+    KEY = :portalock_query_log
+    private_constant :KEY
+
+    # Passes the notifications of Active Record to the current log. It stays subscribed, because Rails can deadlock
+    # if one thread subscribes or unsubscribes while another one queries.
     module Subscriber
       def self.start(_name, _id, _payload) = nil
 
-      def self.finish(name, _id, payload) = Thread.current[:portalock_query_log]&.add(name, payload)
+      def self.finish(name, _id, payload) = QueryLog.current&.add(name, payload)
     end
     ::ActiveSupport::Notifications.subscribe(/\A(sql|instantiation)\.active_record\z/, Subscriber)
+
+    # Returns the log that records now. Under a scheduler, other fibers belong to other jobs. Without one they belong
+    # to the +find+, which may query in an enumerator.
+    def self.current
+      Fiber.scheduler ? Thread.current[KEY] : Thread.current.thread_variable_get(KEY)
+    end
+
+    def self.current=(log)
+      Fiber.scheduler ? Thread.current[KEY] = log : Thread.current.thread_variable_set(KEY, log)
+    end
 
     # @return [Array] the connection pools of all queries
     attr_reader :pools
@@ -29,11 +42,11 @@ module Portalock
 
     # Yields, and records the block's queries.
     def record
-      before = Thread.current[:portalock_query_log]
-      Thread.current[:portalock_query_log] = self
+      before = QueryLog.current
+      QueryLog.current = self
       yield
     ensure
-      Thread.current[:portalock_query_log] = before
+      QueryLog.current = before
     end
 
     def add(name, payload)

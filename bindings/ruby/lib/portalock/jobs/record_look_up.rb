@@ -61,10 +61,11 @@ module Portalock
       return reload_with { copy } if copy && !log.sources.all?(&:lagging?)
 
       shard = shard_of(copy, log)
+      copy = nil if log.pools.empty? # A cached copy may be older than the record.
       return shard.visit { reload_unscoped(copy) } if shard
 
       Log.once([@record.class.name, :find], format(UNKNOWN_SHARD, @record.class))
-      reload_with { copy } if copy && log.pools.any? # A cached copy may be older than the record.
+      reload_with { copy } if copy
     end
 
     def locate(id)
@@ -87,9 +88,10 @@ module Portalock
 
     def add_columns(fresh, copy)
       to, from = [fresh, copy].map { |record| record.instance_variable_get(:@attributes) }
+      defaults = fresh.class.column_defaults
       # A value that a callback has computed from the copy is stale, and the fresh record has its own.
-      selected = (from.keys - fresh.class.column_names).reject { |name| to.key?(name) && from[name].came_from_user? }
-      selected.each { |name| to[name] = from[name] }
+      computed = to.keys.reject { |name| fresh.class.column_names.include?(name) || to[name].value == defaults[name] }
+      (from.keys - fresh.class.column_names - computed).each { |name| to[name] = from[name] }
     end
 
     # Calls the record's +reload+, with the block in place of the query. The object stays the same, so a callback that
