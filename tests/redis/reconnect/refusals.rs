@@ -78,7 +78,7 @@ fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
         assert_eq!(error.status(), Status::Denied, "{rule}: {error}");
         let missing = error.message().split_once("missing rule: ").unwrap().1;
         assert!(missing.trim_end_matches(')').split(' ').any(|its| its == rule), "{rule}: {error}");
-        assert!(dangers(&url).iter().any(|finding| finding.fix.contains(&named)), "{rule}");
+        assert!(dangers(&url).iter().any(|finding| finding.fix.contains(rule)), "{rule}");
         for key in keys(&server) {
             assert_ne!(
                 server.run::<i64>(&["PTTL", &key]),
