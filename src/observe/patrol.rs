@@ -1,9 +1,9 @@
 //! A *patrol* reaps the silent members of all locks of one master, for programs that may not.
 //!
-//! Each round pings every lock. A connection that misses this ping goes on *trial*: it gets two
-//! more pings, which stay open for the connection's whole time, while the rounds go on. Its locks
-//! are only counted meanwhile. Further pings would fill its output buffer, and the server would
-//! then close it before its time.
+//! Each round pings every lock. A connection that misses this ping goes on *trial*: it gets one
+//! more ping, which stays open for the connection's whole time, while the rounds go on. That ping
+//! is repeated at doubling intervals, and the connection's other locks are only counted meanwhile.
+//! More pings would fill its output buffer, and the server would then close it before its time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -39,9 +39,10 @@ pub struct ReapedConnection {
 struct Trial {
     names: Names,
     probe: SuspectProbe,
-    /// A second ping, from the first hearing on. Without it, a single lost pong would leave a
-    /// healthy member only the short time of the last ping.
+    /// The latest repetition. Without these, a lost pong would leave a healthy member only the
+    /// short time of the last ping.
     repeat: Option<SuspectProbe>,
+    hearings: u32,
 }
 
 /// A lock with members on trial.
@@ -106,7 +107,7 @@ impl<'a, 'b> Patrol<'a, 'b> {
             suspects.retain(|one| on_trial.insert(one.client));
             if !suspects.is_empty() {
                 let probe = self.probe(names, suspects)?;
-                self.trials.push(Trial { names: names.clone(), probe, repeat: None });
+                self.trials.push(Trial { names: names.clone(), probe, repeat: None, hearings: 0 });
             }
         }
         self.drop_suspects(|_| false);
@@ -155,9 +156,16 @@ impl<'a, 'b> Patrol<'a, 'b> {
 
     fn repeat_pings(&mut self) -> Result<()> {
         for at in 0..self.trials.len() {
-            if let Trial { names, probe, repeat: None } = &self.trials[at] {
-                let repeat = self.probe(&names.clone(), probe.suspects.clone())?;
-                self.trials[at].repeat = Some(repeat);
+            let trial = &mut self.trials[at];
+            trial.hearings += 1;
+            if !trial.hearings.is_power_of_two() {
+                continue;
+            }
+            let names = trial.names.clone();
+            let suspects = trial.probe.suspects.clone();
+            let repeat = self.probe(&names, suspects)?;
+            if let Some(earlier) = self.trials[at].repeat.replace(repeat) {
+                self.observer.close(earlier.ping);
             }
         }
         self.listen(Duration::ZERO)

@@ -156,10 +156,10 @@ fn nobody_is_reaped_through_a_proxy_that_loses_messages() {
 }
 
 #[test]
-fn a_holder_whose_pong_is_lost_is_asked_again_long_before_its_time_is_over() {
+fn a_holder_whose_pongs_are_lost_is_asked_again_long_before_its_time_is_over() {
     let server = Server::start();
     // The first loss puts the holder on trial.
-    let mut losses = 0..2;
+    let mut losses = 0..4;
     let proxy = Proxy::editing(server.port(), move |piece| {
         if piece.is_request() && piece.has(r#""held""#) && losses.next().is_some() {
             piece.replace("$37\r\njobs", "$37\r\nlost");
