@@ -24,7 +24,7 @@ impl Bench {
         let mut used = 0.0;
         loop {
             let so_far = self.processor_time_of_server() - before;
-            if self.server.command_counts().get("pubsub|channels") >= Some(&2) {
+            if self.server.command_counts().get("pubsub channels") >= Some(&2) {
                 break;
             }
             assert!(begun.elapsed().as_secs() < 300, "there is no second round");
