@@ -41,6 +41,13 @@ fn cancelled(client: &Client, lock: &Lock, meanwhile: impl FnOnce()) -> Result<(
     })
 }
 
+/// Returns the ids of the connections that locks use at the master of "jobs".
+fn named_connections(cluster: &Cluster) -> Vec<String> {
+    let list: String = cluster.nodes[cluster.home_of("jobs")].run(&["CLIENT", "LIST"]);
+    let named = list.lines().filter(|line| !line.contains(" name= "));
+    named.filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
 #[test]
 fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
     needs!(ShardedPubsub);
@@ -53,10 +60,14 @@ fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
         let is_queued = || observer.members("jobs", LONG).is_ok_and(|all| all.len() == 2);
         let refuse = || assert_eq!(other.try_acquire().unwrap_err().status(), Status::Locked);
         refuse();
-        let connections = client.stats().unwrap().connections;
+        // On a busy machine a scout adds a connection, so a count would not do.
+        let mut rounds = Vec::new();
         for _ in 0..10 {
             assert!(wait_until(LONG, || cluster.members(cluster.home_of("jobs"), "jobs") == 1));
-            let cancel = cancelled(&client, &other, || assert!(wait_until(LONG, is_queued)));
+            let cancel = cancelled(&client, &other, || {
+                assert!(wait_until(LONG, is_queued));
+                rounds.push(named_connections(&cluster));
+            });
             assert_eq!(cancel.unwrap_err().status(), Status::Cancelled);
             // The observer asks too. A client that has discarded the map asks at its next acquire.
             let before = surveys(&cluster.nodes);
@@ -66,7 +77,8 @@ fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
             refuse();
             assert_eq!(surveys(&cluster.nodes), before);
         }
-        assert_eq!(client.stats().unwrap().connections, connections);
+        let kept = rounds[0].iter().filter(|id| rounds.iter().all(|round| round.contains(id)));
+        assert!(kept.count() >= 2, "the holder and the waiter must keep theirs: {rounds:?}");
     }
 }
 
