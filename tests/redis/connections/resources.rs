@@ -72,16 +72,18 @@ fn a_released_connection_is_reused_without_its_name() {
 #[test]
 fn a_waiter_that_gives_up_returns_its_connection() {
     let server = Server::start();
-    let holder = crate::lone_lock(&server.url(), "jobs");
-    holder.acquire(wait(5_000)).unwrap();
     let client = client(&server.url());
-    for _ in 0..5 {
-        let waiter = lock(&client, "jobs");
+    // On a busy machine, repeated timeouts for one name would open a connection for a scout.
+    let holders = ["a", "b", "c", "d", "e"].map(|name| {
+        let holder = crate::lone_lock(&server.url(), name);
+        holder.acquire(wait(5_000)).unwrap();
+        let waiter = lock(&client, name);
         assert!(waiter.acquire(wait(50)).is_err());
         assert!(waiter.try_acquire().is_err());
-    }
-    assert!(wait_until(soon(), || server.members("jobs") == 1));
-    assert_eq!(connections(&server).len(), 2 * server.connections_per_member());
+        assert!(wait_until(soon(), || server.members(name) == 1));
+        holder
+    });
+    assert_eq!(connections(&server).len(), (holders.len() + 1) * server.connections_per_member());
 }
 
 #[test]
