@@ -12,7 +12,6 @@ mod loss;
 mod partition;
 #[cfg(feature = "all-tests")]
 mod paths;
-#[cfg(feature = "all-tests")]
 mod queue;
 #[cfg(feature = "all-tests")]
 mod reaping;
