@@ -283,6 +283,9 @@ impl<'a, 'b> Patrol<'a, 'b> {
         self.listen(PATIENCE)?;
         let connections = self.observer.connections(&Vec::from_iter(&locks))?;
         self.drop_suspects(|_| false);
+        for repeat in self.trials.iter().filter_map(|trial| trial.repeat.as_ref()) {
+            self.observer.check_echo(repeat)?;
+        }
         let mut silent = BTreeSet::new();
         for (probe, members) in probes.iter().zip(&connections.members) {
             self.observer.check_echo(probe)?;
