@@ -165,6 +165,8 @@ impl<'a, 'b> Patrol<'a, 'b> {
             let suspects = trial.probe.suspects.clone();
             let repeat = self.probe(&names, suspects)?;
             if let Some(earlier) = self.trials[at].repeat.replace(repeat) {
+                // A time in which messages were lost must not count as the member's silence.
+                self.observer.check_echo(&earlier)?;
                 self.observer.close(earlier.ping);
             }
         }
