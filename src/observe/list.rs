@@ -237,7 +237,9 @@ impl Client {
                 }
                 is_wanted |= fits(whole.channel());
             }
-            wanted.extend(is_wanted.then_some(names));
+            if is_wanted {
+                wanted.push(names);
+            }
         }
         let mut asked = observer.ask_all(&wanted, timeout, with_pauses)?;
         wanted.clear();

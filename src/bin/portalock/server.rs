@@ -51,7 +51,7 @@ fn written_url(arguments: &Arguments) -> Result<String, Failure> {
             Err(Failure::new(exit::USAGE, why))
         }
         Ok(url) => {
-            let has_file = server.password_file.is_some() || url.contains("password_file=");
+            let has_file = server.password_file.is_some() || secret::names_password_file(&url);
             default_url::note_inherited(
                 has_file || secret::without_password(&url).as_ref() != Some(&url),
             );

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::errors::pause_error;
-use super::io::Notice;
+use super::io::{Notice, Wake};
 use super::retry::RetryPolicy;
 use super::settings::Settings;
 use crate::base::error::{Error, Status};
@@ -59,15 +59,14 @@ pub struct WaitStatus {
 }
 
 impl WaitStatus {
-    /// Takes a change that the attempt's connection reports. Returns `true` if the acquire, or its
-    /// recipe, has to act on it.
+    /// Takes a change that the attempt's connection reports.
     pub(super) fn note(
         &mut self,
         change: WaitChange,
         notices: &mut VecDeque<Notice>,
         settings: &Settings,
         now: Instant,
-    ) -> bool {
+    ) -> Wake {
         match change {
             WaitChange::Queued(ahead) => {
                 self.has_waited = true;
@@ -76,7 +75,7 @@ impl WaitStatus {
                 self.is_queued = true;
                 self.is_hand_over = false;
                 notices.push_back(Notice::Queued(ahead));
-                return true;
+                return Wake::Threads;
             }
             WaitChange::Waited(ahead) => {
                 self.has_waited = true;
@@ -87,14 +86,14 @@ impl WaitStatus {
             WaitChange::Freed => self.is_hand_over = self.ahead.is_some(),
             WaitChange::Blocked(obstacle) => {
                 self.obstacle = obstacle;
-                self.note(WaitChange::Queued(0), notices, settings, now);
+                let wake = self.note(WaitChange::Queued(0), notices, settings, now);
                 notices.extend(obstacle.map(Notice::Blocked));
-                return true;
+                return wake;
             }
             WaitChange::Paused(until) => {
                 self.pause_ends = Some(until);
                 notices.push_back(Notice::Blocked(Obstacle::Pause(until)));
-                return true;
+                return Wake::Threads;
             }
             WaitChange::Taken => {
                 self.pause_ends = None;
@@ -116,11 +115,13 @@ impl WaitStatus {
             }
             WaitChange::Scanning(is_scanning) => {
                 self.scans_since = is_scanning.then_some(now);
-                return is_scanning && settings.is_gate;
+                if is_scanning && settings.is_gate {
+                    return Wake::Threads;
+                }
             }
             WaitChange::Hindered(what) => self.hindrance = Some(what),
         }
-        false
+        Wake::Nobody
     }
 
     /// Forgets what was true only of the attempt that has ended.

@@ -227,7 +227,9 @@ impl Counting {
             count.has_own_size = next()?;
             for slot in 0..config.permits() {
                 let is_used = next()? || plain && config.shape.holds_plain_with(slot as u32);
-                count.free.extend((!is_used).then_some(slot));
+                if !is_used {
+                    count.free.push(slot);
+                }
             }
             count.has_members = count.free.len() < config.permits();
         }

@@ -145,7 +145,9 @@ impl<C> Router<C> {
             (Purpose::Report(judged), Routes::Sentinels(sentinels)) => {
                 match sentinels.count(judged, found) {
                     Ok(is_named) => {
-                        self.outputs.extend(is_named.then_some(Output::MasterNamed));
+                        if is_named {
+                            self.outputs.push_back(Output::MasterNamed);
+                        }
                         self.serve_waiting(is_named, now);
                     }
                     Err(error) => self.fail_waiting(&error),
@@ -162,7 +164,9 @@ impl<C> Router<C> {
             }
             Routes::Sentinels(sentinels) => {
                 let has_moved = sentinels.note_addresses(location, found);
-                self.outputs.extend(has_moved.then_some(Output::MasterNamed));
+                if has_moved {
+                    self.outputs.push_back(Output::MasterNamed);
+                }
             }
             Routes::Cluster(_) => {}
         }

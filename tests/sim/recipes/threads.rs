@@ -352,8 +352,8 @@ impl Parts for Composite<'_> {
         built.filter_map(|part| parts[*part].machine.take_errand(failure)).collect()
     }
 
-    fn are_scouts_out(&self, errand: &Errand) -> bool {
-        self.world.hosts[self.world.plan.roles[self.thread].host].scouts.are_out(errand)
+    fn are_scouts_out(&self, semaphore: &str) -> bool {
+        self.world.hosts[self.world.plan.roles[self.thread].host].scouts.are_out(semaphore)
     }
 
     fn send_scouts(&mut self, errands: Vec<Errand>, occasion: Occasion) {
