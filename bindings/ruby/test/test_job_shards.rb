@@ -24,6 +24,12 @@ class JobShardsTest < JobsCase
     # Before Rails 7, +reload+ itself calls the model's +find+.
     balance = application.run("ActiveRecord::VERSION::MAJOR").to_i < 7 ? "4000" : "5001"
     assert_equal balance, seen("ReplicatedAccount, look_up: :default")
+    assert_equal balance, seen("DefaultingAccount, look_up: :default")
+  end
+
+  def test_the_result_of_find_stays_if_it_is_up_to_date_or_the_only_one
+    assert_equal "1101", seen("AssigningAccount, look_up: :default")
+    assert_equal "4000", seen("DemandingAccount, look_up: :default")
   end
 
   def test_neither_a_further_load_nor_an_unreported_one_spoils_a_fresh_record

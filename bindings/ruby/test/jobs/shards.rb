@@ -71,6 +71,27 @@ class ReplicatedAccount < Account
   def total = [super - fee, available].min
 end
 
+# Such a model whose defaults and callbacks must displace neither a fresh value nor a selected one.
+class DefaultingAccount < Account
+  attribute :balance, :integer, default: -> { raise "no current user" }
+  attribute :fee, :integer
+  attribute :poor, :boolean, default: false
+  after_find { self.poor = true if balance < 5000 }
+  after_find { self.fee ||= 50 }
+  after_find { clear_attribute_changes(changed) }
+
+  def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { select("*, 0 AS fee").find(id) }
+
+  def total = poor ? 4000 : super - fee
+end
+
+# Such a model that no plain query can load.
+class DemandingAccount < Account
+  after_find { fee if balance.positive? }
+
+  def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { select("*, 0 AS fee").find(id) }
+end
+
 # A model whose +find+ also loads another account, from another shard's replica.
 class ComparingAccount < Account
   def self.find(id) = super.tap { ReplicatedAccount.find(1) }
@@ -79,6 +100,15 @@ end
 # A model whose +find+ queries in a way that Rails does not report as a load.
 class RawAccount < Account
   def self.find(_id) = instantiate(connection.select_one("SELECT * FROM accounts"))
+end
+
+# Such a model whose +find+ assigns a value.
+class AssigningAccount < RawAccount
+  attribute :bonus, :integer
+
+  def self.find(id) = super.tap { _1.bonus = 1000 }
+
+  def total = super + bonus
 end
 
 # A model whose +find+ queries in another fiber.
@@ -136,7 +166,7 @@ def seen(model, look_up:, around_grant: nil, job: ReadingJob)
   end
   job.look_up = look_up
   job.around_grant = around_grant
-  ActiveJob::Base.execute(job.new(model.unscoped { model.new(id: 1) }).serialize)
+  ActiveJob::Base.execute(job.new(model.unscoped { model.instantiate("id" => 1, "balance" => 0) }).serialize)
 end
 
 serve

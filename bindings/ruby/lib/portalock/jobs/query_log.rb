@@ -17,7 +17,9 @@ module Portalock
 
       def self.finish(name, _id, payload) = QueryLog.current&.add(name, payload)
     end
-    ::ActiveSupport::Notifications.subscribe(/\A(sql|instantiation)\.active_record\z/, Subscriber)
+    # With two subscriptions, the second one stays if an application removes all listeners for SQL.
+    ::ActiveSupport::Notifications.subscribe("sql.active_record", Subscriber)
+    ::ActiveSupport::Notifications.subscribe("instantiation.active_record", Subscriber)
 
     # Returns the log that records now. Under a scheduler, other fibers belong to other jobs. Without one they belong
     # to the +find+, which may query in an enumerator.
@@ -48,6 +50,8 @@ module Portalock
     ensure
       QueryLog.current = before
     end
+
+    def empty? = pools.empty? && sources.empty?
 
     def add(name, payload)
       return @pools |= [payload[:connection]&.pool] if name == "sql.active_record"

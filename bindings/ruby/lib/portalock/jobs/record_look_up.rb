@@ -1,5 +1,6 @@
 # frozen_string_literal: true
 
+require_relative "doubtful_copy"
 require_relative "query_log"
 require_relative "shard"
 
@@ -8,9 +9,9 @@ module Portalock
   # default scopes, and through the application's own locator or +find+.
   # @api private
   class RecordLookUp
-    UNKNOWN_SHARD = "%s.find has given no fresh record, and its shard is unknown. So a job's argument may " \
-                    "be stale after the grant. Load it again in perform"
-    private_constant :UNKNOWN_SHARD
+    MAYBE_STALE = "%s.find has given no fresh record, and %s. So a job's argument may " \
+                  "be stale after the grant. Load it again in perform"
+    private_constant :MAYBE_STALE
 
     # @return [Hash] the changes that the record's own callbacks have made at the look-up, such as defaults
     attr_reader :changes
@@ -60,11 +61,29 @@ module Portalock
       copy = log.record { locate(id) }
       return reload_with { copy } if copy && !log.sources.all?(&:lagging?)
 
-      shard = shard_of(copy, log)
-      copy = nil if log.pools.empty? # A cached copy may be older than the record.
-      return shard.visit { reload_unscoped(copy) } if shard
+      fall_back(copy, log)
+    end
 
-      Log.once([@record.class.name, :find], format(UNKNOWN_SHARD, @record.class))
+    def fall_back(copy, log)
+      shard = shard_of(copy, log)
+      copy = nil if log.empty? # A cached copy may be older than the record.
+      return shard.visit { copy ? check_at_primary(copy, log) : reload_unscoped } if shard
+
+      keep(copy, "its shard is unknown")
+    end
+
+    # Keeps the copy if only +find+ can load the record: its type has changed, its callbacks need a further column, or
+    # its table is not on the primary.
+    def check_at_primary(copy, log)
+      reload_unscoped(DoubtfulCopy.new(copy, queried: log.sources.any?))
+    rescue ::ActiveRecord::RecordNotFound, ::ActiveRecord::StatementInvalid, NameError => e
+      raise if e.is_a?(::ActiveRecord::StatementInvalid) && @record.class.table_exists?
+
+      keep(copy, "a plain query raises #{e.class}")
+    end
+
+    def keep(copy, why)
+      Log.once([@record.class.name, :find], format(MAYBE_STALE, @record.class, why))
       reload_with { copy } if copy
     end
 
@@ -81,17 +100,9 @@ module Portalock
       @shard if (!copy && log.pools == [@record.class.connection_pool]) || @shard.only?
     end
 
-    # @param copy [Object, nil] the result of +find+, whose further columns a plain query would lack
+    # @param copy [DoubtfulCopy, nil] the result of +find+, whose further columns a plain query would lack
     def reload_unscoped(copy = nil)
-      reload_with { |query| @record.class.unscoped(&query).tap { |fresh| add_columns(fresh, copy) if copy } }
-    end
-
-    def add_columns(fresh, copy)
-      to, from = [fresh, copy].map { |record| record.instance_variable_get(:@attributes) }
-      defaults = fresh.class.column_defaults
-      # A value that a callback has computed from the copy is stale, and the fresh record has its own.
-      computed = to.keys.reject { |name| fresh.class.column_names.include?(name) || to[name].value == defaults[name] }
-      (from.keys - fresh.class.column_names - computed).each { |name| to[name] = from[name] }
+      reload_with { |query| @record.class.unscoped(&query).tap { |fresh| copy&.complete(fresh) } }
     end
 
     # Calls the record's +reload+, with the block in place of the query. The object stays the same, so a callback that
