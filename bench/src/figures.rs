@@ -98,13 +98,20 @@ impl Bench {
         if self.quick { quick } else { full }
     }
 
-    /// Writes the median and the 99th percentile into a row, and returns them.
-    fn times(&mut self, row: &str, column: &str, samples: &mut [u64]) -> [f64; 2] {
-        let [median, p99] = [0.5, 0.99].map(|share| quantile(samples, share));
+    /// Writes the median into a cell, and returns it. Every median time of a page has to pass here.
+    fn median(&mut self, row: &str, column: &str, samples: &mut [u64]) -> f64 {
+        let median = quantile(samples, 0.5);
         self.report.cell(row, column, time(median));
         if samples.len() < SAMPLES_OF_MEDIAN {
             self.report.note_too_few(row);
         }
+        median
+    }
+
+    /// Writes the median and the 99th percentile into a row, and returns them.
+    fn times(&mut self, row: &str, column: &str, samples: &mut [u64]) -> [f64; 2] {
+        let median = self.median(row, column, samples);
+        let p99 = quantile(samples, 0.99);
         if samples.len() >= SAMPLES_OF_P99 {
             self.report.cell(row, "p99", time(p99));
         }

@@ -1,4 +1,5 @@
 // Pairs in Go, each after a PING: Go WHO WORK URL NAME COUNT HOLD_US, as bench/src/work.rs does them.
+// With "flood PLAN", it overloads a lock instead.
 package main
 
 import (
@@ -22,6 +23,10 @@ func must(err error) {
 }
 
 func main() {
+	if os.Args[1] == "flood" {
+		flood(os.Args[2])
+		return
+	}
 	client, err := portalock.NewClient(os.Args[3])
 	must(err)
 	mutex, err := client.NewMutex(os.Args[4])

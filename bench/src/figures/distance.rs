@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portalock::{Client, ClientOptions, LockOptions, Mode, Wait};
 
-use super::{Bench, PING, quantile, side_by_side, time};
+use super::{Bench, PING, SAMPLES_OF_MEDIAN, quantile, side_by_side, time};
 use crate::faults::etcd;
 use crate::postgres;
 use crate::process::{Server, Worker};
@@ -82,9 +82,12 @@ impl Bench {
                 }
             }
             if *clients == 16 {
-                for who in ["minimal", "python-redis-lock"] {
+                for (who, row) in [
+                    ("minimal", "minimal, retried after 1 ms"),
+                    ("python-redis-lock", "python-redis-lock"),
+                ] {
                     let trips = hand_over(&processes(who, &url, *clients)) / round_trip;
-                    self.report.cell(who, &column, format!("{trips:.2}"));
+                    self.report.cell(row, &column, format!("{trips:.2}"));
                 }
             }
             self.report.cell(PING, &column, time(round_trip));
@@ -116,7 +119,7 @@ fn round_trip(url: &str) -> f64 {
         ping.acquire();
         now() - begin
     };
-    quantile(&mut (0..21).map(one).collect::<Vec<_>>(), 0.5)
+    quantile(&mut (0..SAMPLES_OF_MEDIAN).map(one).collect::<Vec<_>>(), 0.5)
 }
 
 /// Returns the mean time from one grant to the next. Only a change of the client counts.
@@ -167,9 +170,9 @@ fn closed_loop(url: &str, usage: Usage, clients: usize, count: usize) -> Grants 
 }
 
 /// Does the same with a process for each client. Returns the grants until the first one has
-/// finished.
+/// finished, without the first quarter, in which the clients connect.
 fn processes(who: &str, url: &str, clients: usize) -> Grants {
-    const EACH: usize = 12;
+    const EACH: usize = 20;
     let start = |_| Worker::start(who, "contend", url, who, EACH, 0);
     let mut workers: Vec<_> = (0..clients).map(start).collect();
     for worker in &mut workers {
@@ -185,5 +188,5 @@ fn processes(who: &str, url: &str, clients: usize) -> Grants {
     let mut grants: Grants = stays.into_iter().enumerate().flat_map(of_worker).collect();
     grants.retain(|(at, _)| *at <= end);
     grants.sort_unstable();
-    grants
+    grants.split_off(grants.len() / 4)
 }

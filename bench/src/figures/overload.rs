@@ -10,12 +10,14 @@ use redis::Connection;
 
 use super::{Bench, OURS};
 use crate::dice::Dice;
+use crate::process::installed;
 use crate::work::LEASE;
 
 const CLIENTS: usize = 4;
 const HOLD: Duration = Duration::from_millis(10);
 /// After this time a request ends, even if its work is not finished.
 const DEADLINE: Duration = Duration::from_millis(500);
+const HALF: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Subject {
@@ -24,15 +26,21 @@ enum Subject {
         leaves_early: bool,
     },
     Shared,
+    Go {
+        shares: bool,
+    },
     Key,
 }
 
-/// Each column has its timeout for the lock.
-const COLUMNS: [(&str, Subject, Duration); 5] = [
+/// Each row has its timeout for the lock.
+const ROWS: [(&str, Subject, Duration); 8] = [
     (OURS, Subject::Own { leaves_early: false }, DEADLINE),
     ("with `leave_early`", Subject::Own { leaves_early: true }, DEADLINE),
     ("with `shared_connection`", Subject::Shared, DEADLINE),
-    ("shared, with a timeout of 250 ms", Subject::Shared, Duration::from_millis(250)),
+    ("shared, with a timeout of 250 ms", Subject::Shared, HALF),
+    ("Go, with the context's deadline", Subject::Go { shares: false }, DEADLINE),
+    ("Go, shared", Subject::Go { shares: true }, DEADLINE),
+    ("Go, shared, with a timeout of 250 ms", Subject::Go { shares: true }, HALF),
     ("a key, retried after 25 to 225 ms", Subject::Key, DEADLINE),
 ];
 
@@ -125,78 +133,117 @@ impl Pool {
 
 /// What the requests of one measurement have achieved.
 struct Outcome {
-    finished_per_second: f64,
-    errors: Vec<portalock::Error>,
+    /// When each finished request has ended, from the start of the measurement.
+    finished: Vec<Duration>,
+    errors: Vec<String>,
+}
+
+/// The requests that each lock gets.
+struct Flood {
+    url: String,
+    arrivals: Vec<Duration>,
 }
 
 impl Bench {
     pub fn overload(&mut self) {
-        self.report.table("finished requests");
+        self.report.table("finished requests, by round trip and load");
         for &ms in self.pick(&[1, 10][..], &[10]) {
-            let round_trip = Duration::from_millis(ms);
-            let possible = 1.0 / (HOLD + round_trip).as_secs_f64();
-            let url = self.server.distant_url(round_trip);
             for &load in self.pick(&[2, 5][..], &[5]) {
-                let row = format!("{ms} ms round trip, {load} times the load");
-                for (column, subject, timeout) in COLUMNS {
-                    let name = format!("{row}: {column}");
-                    let locker = Locker::new(subject, timeout, &url);
-                    let outcome = self.flood(&locker, &name, possible * f64::from(load));
-                    let share = 100.0 * outcome.finished_per_second / possible;
-                    self.report.cell(&row, column, format!("{share:.0} %"));
-                    if timeout < DEADLINE {
-                        self.report.target("with time for the work, at least 70 %", share >= 70.0);
-                    }
-                    self.report.target("requests fail only by timeout", outcome.errors.is_empty());
-                    if let Some(first) = outcome.errors.first() {
-                        eprintln!("{name}: {} errors, the first is: {first}", outcome.errors.len());
-                    }
-                }
+                self.column_of_overload(ms, load);
             }
         }
     }
 
-    /// Starts `rate` requests a second on average, each in a thread of its own. Returns when the
-    /// last one has ended.
-    fn flood(&self, locker: &Locker, name: &str, rate: f64) -> Outcome {
+    fn column_of_overload(&mut self, ms: u64, load: u32) {
         // The first requests find a short queue, so their grants would hide a collapse.
         let warm_up = self.pick(4 * DEADLINE, Duration::ZERO);
         let length = self.pick(Duration::from_secs(4), Duration::from_millis(300));
+        let window = warm_up..warm_up + length;
+        let round_trip = Duration::from_millis(ms);
+        let turn = HOLD + round_trip;
+        let flood = Flood::new(self.server.distant_url(round_trip), turn / load, window.end);
+        let column = format!("{ms} ms, {load} times");
+        for (row, subject, timeout) in ROWS {
+            let name = format!("{row}: {column}");
+            let Outcome { finished, errors } = match subject {
+                Subject::Go { shares } => flood.run_in_go(&name, shares, timeout),
+                _ => flood.run(&name, &Locker::new(subject, timeout, &flood.url)),
+            };
+            let count = finished.iter().filter(|at| window.contains(at)).count();
+            let share = 100.0 * count as f64 * turn.div_duration_f64(length);
+            self.report.cell(row, &column, format!("{share:.0} %"));
+            if timeout < DEADLINE {
+                self.report.target("with time for the work, at least 70 %", share >= 70.0);
+            }
+            self.report.target("requests fail only by timeout", errors.is_empty());
+            if let Some(first) = errors.first() {
+                eprintln!("{name}: {} errors, the first is: {first}", errors.len());
+            }
+        }
+    }
+}
+
+impl Flood {
+    fn new(url: String, mean_gap: Duration, end: Duration) -> Self {
+        let mut dice = Dice::with_seed(1);
+        let mut arrivals = Vec::new();
+        let mut arrival = Duration::ZERO;
+        while arrival < end {
+            arrivals.push(arrival);
+            let chance = dice.between(1, 1_000_000) as f64 / 1e6;
+            arrival += mean_gap.mul_f64(chance.ln().abs());
+        }
+        Self { url, arrivals }
+    }
+
+    /// Starts each request in a thread of its own. Returns when the last one has ended.
+    fn run(&self, name: &str, locker: &Locker) -> Outcome {
         let finished = Mutex::new(Vec::new());
         let errors = Mutex::new(Vec::new());
         let is_held = AtomicBool::new(false);
+        let begun = Instant::now();
         let work = |deadline: Instant| {
             assert!(!is_held.swap(true, Ordering::SeqCst), "two requests hold the lock");
             let left = deadline.saturating_duration_since(Instant::now());
             sleep(HOLD.min(left));
             if HOLD <= left {
-                finished.lock().unwrap().push(Instant::now());
+                finished.lock().unwrap().push(begun.elapsed());
             }
             is_held.store(false, Ordering::SeqCst);
         };
         let request = |dice| {
             let deadline = Instant::now() + DEADLINE;
             if let Err(error) = locker.request(name, dice, || work(deadline)) {
-                errors.lock().unwrap().push(error);
+                errors.lock().unwrap().push(error.to_string());
             }
         };
-        // With a fixed seed, all locks get the same arrivals.
-        let mut dice = Dice::with_seed(1);
-        let mut arrival = Instant::now();
-        let window = arrival + warm_up..arrival + warm_up + length;
+        let mut dice = Dice::with_seed(2);
         std::thread::scope(|scope| {
-            while arrival < window.end {
-                sleep(arrival.saturating_duration_since(Instant::now()));
+            for arrival in &self.arrivals {
+                sleep(arrival.saturating_sub(begun.elapsed()));
                 let own_dice = dice.child(0);
                 scope.spawn(move || request(own_dice));
-                let chance = dice.between(1, 1_000_000) as f64 / 1e6;
-                arrival += Duration::from_secs_f64(-chance.ln() / rate);
             }
         });
-        let count = finished.into_inner().unwrap().iter().filter(|at| window.contains(at)).count();
-        Outcome {
-            finished_per_second: count as f64 / length.as_secs_f64(),
-            errors: errors.into_inner().unwrap(),
-        }
+        Outcome { finished: finished.into_inner().unwrap(), errors: errors.into_inner().unwrap() }
+    }
+
+    /// Has bench/pair/go/flood.go make the same requests.
+    fn run_in_go(&self, name: &str, shares: bool, timeout: Duration) -> Outcome {
+        let nanos = |span: &Duration| span.as_nanos() as u64;
+        let plan = serde_json::json!({
+            "url": self.url,
+            "name": name,
+            "clients": CLIENTS,
+            "shared": shares,
+            "hold": nanos(&HOLD),
+            "deadline": nanos(&DEADLINE),
+            "timeout": nanos(&timeout),
+            "arrivals": Vec::from_iter(self.arrivals.iter().map(nanos)),
+        });
+        let output = installed("Go").args(["flood", &plan.to_string()]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let (finished, errors): (Vec<u64>, _) = serde_json::from_slice(&output.stdout).unwrap();
+        Outcome { finished: finished.into_iter().map(Duration::from_nanos).collect(), errors }
     }
 }

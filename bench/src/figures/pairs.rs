@@ -62,11 +62,10 @@ impl Bench {
         self.report.table("lock");
         for who in with_reconnect(all_locks()) {
             let samples = two.get_mut(who).unwrap();
-            self.report.cell(who, "acquire", time(quantile(&mut samples.acquires, 0.5)));
+            self.median(who, "acquire", &mut samples.acquires);
             self.times(who, "pair", &mut samples.pairs);
         }
-        let ping = quantile(&mut two.get_mut(OURS).unwrap().pings, 0.5);
-        self.report.cell(PING, "acquire", time(ping));
+        self.median(PING, "acquire", &mut two.get_mut(OURS).unwrap().pings);
         let [ours, minimal] = [OURS, "minimal"].map(|who| median_pair(&mut two, who));
         self.report.target("a pair is faster than `minimal` on two cores", ours < minimal);
         self.report.headlines.extend([("pair", time(ours)), ("minimal", time(minimal))]);
@@ -135,7 +134,7 @@ impl Bench {
             samples.entry(who).or_default().push(worker.json());
         }
         for (who, mut spans) in samples {
-            self.report.cell(who, "connect and first acquire", time(quantile(&mut spans, 0.5)));
+            self.median(who, "connect and first acquire", &mut spans);
         }
     }
 }

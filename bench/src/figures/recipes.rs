@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 
-use super::{Bench, quantile, side_by_side, time};
+use super::{Bench, SAMPLES_OF_MEDIAN, quantile, side_by_side, time};
 use crate::process::Server;
 use crate::work::now;
 
@@ -51,7 +51,7 @@ impl Bench {
             far.release_wait(LONG).unwrap();
             span
         };
-        let mut spans: Vec<_> = (0..self.pick(7, 3)).map(acquire).collect();
+        let mut spans: Vec<_> = (0..self.pick(SAMPLES_OF_MEDIAN, 3)).map(acquire).collect();
         let trips = quantile(&mut spans, 0.5) as u128 / delay.as_nanos();
         self.figure("round trips for the last free permit of 8", trips.to_string());
         self.report.target("a free permit takes at most 2 round trips", trips <= 2);

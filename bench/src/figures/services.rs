@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 use redis::Connection;
 
-use super::{Bench, OURS, quantile, side_by_side, time};
+use super::{Bench, OURS, side_by_side};
 use crate::dice::Dice;
 use crate::work::now;
 
 const CLIENTS: usize = 8;
-const SORTED_SET: &str = "a sorted set";
+const SORTED_SET: &str = "a sorted set, retried after 100 ms";
 const TAKE_PERMIT: &str = "redis.call('zremrangebyscore', KEYS[1], 0, ARGV[2] - 10000) \
     return redis.call('zcard', KEYS[1]) < ARGV[3] + 0 and redis.call('zadd', KEYS[1], ARGV[2], ARGV[1])";
 const DELETE_OWN: &str =
@@ -180,8 +180,8 @@ impl Bench {
             let (threads, think, stall) =
                 self.pick((256, ms(4_800), ms(2_000)), (4, ms(0), ms(100)));
             let load = Load { threads, permits: Some(64), think, stall, ..self.usual_load() };
-            let median = quantile(&mut self.under_load(subject, load).0, 0.5);
-            self.report.cell("median wait after a stall, at 17 % load", column, time(median));
+            let (mut waits, _) = self.under_load(subject, load);
+            let median = self.median("median wait after a stall, at 17 % load", column, &mut waits);
             self.report.target(
                 "after a stall, a permit takes at most 60 ms",
                 column != OURS || median <= 60e6,
@@ -200,13 +200,21 @@ impl Bench {
             think,
             ..self.usual_load()
         };
-        for (row, subject) in [
+        let rows = [
             (OURS, Subject::Ours { shares: false }),
             ("portalock, shared connection", Subject::Ours { shares: true }),
-            ("a key", Subject::Polling(ms(1))),
-        ] {
-            let (mut waits, _) = self.under_load(subject, load);
-            self.times(row, "median wait", &mut waits);
+            ("a key, retried after 1 ms", Subject::Polling(ms(1))),
+        ];
+        let rounds = self.pick(3, 1);
+        let load = Load { warm_up: load.warm_up / rounds, length: load.length / rounds, ..load };
+        let mut all = rows.map(|_| Vec::new());
+        for _ in 0..rounds {
+            for ((_, subject), waits) in rows.iter().zip(&mut all) {
+                waits.extend(self.under_load(*subject, load).0);
+            }
+        }
+        for ((row, _), waits) in rows.iter().zip(&mut all) {
+            self.times(row, "median wait", waits);
         }
     }
 }

@@ -93,18 +93,19 @@ impl Bench {
     pub fn uses_at_work(&mut self) {
         self.report.table("8 threads lock a new name each time");
         let requests = [
-            ("minimal", Kind::Key),
-            ("portalock", Kind::Own),
-            ("portalock on a shared connection", Kind::Shared),
+            ("minimal", Kind::Key, 8),
+            ("portalock", Kind::Own, 8),
+            ("portalock on a shared connection", Kind::Shared, 8),
         ];
-        for (row, kind) in requests {
-            self.row_of_work(row, kind, 8, false);
-        }
+        self.rows_of_work(requests, false);
 
         self.report.table("clients hand one lock over");
-        let (key, _) = self.row_of_work("minimal, 16 clients", Kind::Key, 16, true);
-        let (rate, commands) = self.row_of_work("portalock, 16 clients", Kind::Own, 16, true);
-        let (of_64, _) = self.row_of_work("portalock, 64 clients", Kind::Own, 64, true);
+        let clients = [
+            ("minimal, retried after 1 ms, 16 clients", Kind::Key, 16),
+            ("portalock, 16 clients", Kind::Own, 16),
+            ("portalock, 64 clients", Kind::Own, 64),
+        ];
+        let [(key, _), (rate, commands), (of_64, _)] = self.rows_of_work(clients, true);
         self.report.target("45 % of the hand-overs of `minimal`", rate >= 0.45 * key);
         self.report.target("at most 22 commands for such a hand-over", commands <= 22.0);
         self.report.target("64 clients reach 80 % of the rate of 16", of_64 >= 0.8 * rate);
@@ -112,16 +113,35 @@ impl Bench {
         self.report.headlines.extend(rates.map(|(name, rate)| (name, format!("{rate:.0}"))));
     }
 
+    /// Measures the rows in turns. Returns the rate of each, and the commands for each grant.
+    fn rows_of_work(&mut self, rows: [(&str, Kind, usize); 3], is_busy: bool) -> [(f64, f64); 3] {
+        let round = |_| rows.map(|(_, kind, threads)| self.round_of_work(kind, threads, is_busy));
+        let rounds = Vec::from_iter((0..self.pick(4, 1)).map(round));
+        std::array::from_fn(|at| {
+            let mean = |figure: fn(&(f64, Work)) -> f64| {
+                rounds.iter().map(|round| figure(&round[at])).sum::<f64>() / rounds.len() as f64
+            };
+            let rate = mean(|(rate, _)| *rate);
+            let commands = mean(|(_, server)| server.commands) / rate;
+            let seconds = mean(|(_, server)| server.processor_seconds) / rate;
+            let (row, ..) = rows[at];
+            self.report.cell(row, "rate", format!("{rate:.0} /s"));
+            self.report.cell(row, "commands each", format!("{commands:.1}"));
+            self.report.cell(row, "server time each", time(1e9 * seconds));
+            (rate, commands)
+        })
+    }
+
     /// Lets threads acquire and release, each time with a new lock object. If the lock `is_busy`,
     /// all want the same one, each has its own client, and only a change of the holder counts.
-    /// Returns the rate, and the commands for each.
-    fn row_of_work(&mut self, row: &str, kind: Kind, threads: usize, is_busy: bool) -> (f64, f64) {
+    /// Returns the rate, and the server's work in a second.
+    fn round_of_work(&self, kind: Kind, threads: usize, is_busy: bool) -> (f64, Work) {
         let (is_over, done, holder) =
             (AtomicBool::new(false), AtomicU64::new(0), AtomicUsize::new(usize::MAX));
-        let (common, bench) = (self.client(kind), &*self);
+        let common = self.client(kind);
         let work = |thread: usize| {
-            let client = if is_busy { bench.client(kind) } else { common.clone() };
-            let mut key = (kind == Kind::Key).then(|| Minimal::new(&bench.server.url, ""));
+            let client = if is_busy { self.client(kind) } else { common.clone() };
+            let mut key = (kind == Kind::Key).then(|| Minimal::new(&self.server.url, ""));
             for round in 0_u64.. {
                 if is_over.load(Relaxed) {
                     break;
@@ -147,21 +167,17 @@ impl Bench {
                 lock.release();
             }
         };
-        let (rate, server) = std::thread::scope(|scope| {
+        std::thread::scope(|scope| {
             for thread in 0..threads {
                 scope.spawn(move || work(thread));
             }
-            sleep(Duration::from_millis(bench.pick(300, 50)));
+            sleep(Duration::from_millis(self.pick(300, 50)));
             let (before, begun) = (done.load(Relaxed), Instant::now());
-            let server = bench.work_in(Duration::from_millis(bench.pick(4_000, 150)));
+            let server = self.work_in(Duration::from_millis(self.pick(1_000, 150)));
             let rate = (done.load(Relaxed) - before) as f64 / begun.elapsed().as_secs_f64();
             is_over.store(true, Relaxed);
             (rate, server)
-        });
-        self.report.cell(row, "rate", format!("{rate:.0} /s"));
-        self.report.cell(row, "commands each", format!("{:.1}", server.commands / rate));
-        self.report.cell(row, "server time each", time(1e9 * server.processor_seconds / rate));
-        (rate, server.commands / rate)
+        })
     }
 
     fn client(&self, kind: Kind) -> Client {

@@ -76,7 +76,11 @@ impl Bench {
         let answer = look.map_or("none".to_owned(), |look| time(look.as_nanos() as f64));
         self.report.cell("all are in the queue after", &figure, time(took.as_nanos() as f64));
         self.report.cell("commands each", &figure, format!("{commands:.1}"));
-        self.report.cell("PING of another client (p99)", &figure, time(ping));
+        self.report.cell(
+            "slowest PING of another client",
+            &figure,
+            time(quantile(&mut pings, 1.0)),
+        );
         self.report.cell("the holder's answer to `holders`", &figure, answer);
         if count <= 1000 {
             self.report.target("up to 1000 writers are in the queue within 2 s", took <= SPAN);
