@@ -7,9 +7,16 @@ use std::time::{Duration, Instant};
 use portalock::Result;
 use portalock::simulation::{
     Action, AttemptId, Input, Job, Join, Machine, Notice, Now, OpResult, Session, SessionOp,
+    pause_error,
 };
 
 use crate::socket::Plug;
+
+/// Only the library can make errors. Any that is worth a retry stands for a server that cannot be
+/// asked.
+pub fn passing_error() -> portalock::Error {
+    pause_error(Duration::ZERO, false)
+}
 
 pub enum Progress {
     /// The job goes on when its machine has news, or at this time.

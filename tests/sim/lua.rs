@@ -84,7 +84,7 @@ fn command(data: &mut Data<'_>, name: &[u8], words: &[&[u8]]) -> Option<Reply> {
             }
             1
         }
-        (b"GET", [key]) if key.ends_with(b"-pause") || key.ends_with(b"-permits-0-lock-line") => {
+        (b"GET", [key]) if key.ends_with(b"-pause") || is_of_offers(key) => {
             return Some(Reply::Text(data.reservations.record(key, now).into()));
         }
         (b"SET", [key, value, only_new @ .., b"px", span]) if key.ends_with(b"fence") => {
@@ -180,4 +180,9 @@ fn from_lua(value: Value) -> mlua::Result<Reply> {
         }
         _ => Reply::List(Vec::new()),
     })
+}
+
+/// In a cluster, the semaphore's hash tag stands between the two parts.
+fn is_of_offers(key: &[u8]) -> bool {
+    String::from_utf8_lossy(key).contains("-permits-0") && key.ends_with(b"-lock-line")
 }

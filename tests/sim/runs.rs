@@ -27,6 +27,7 @@ pub fn world(seed: u64, mutant: Option<Mutant>) -> World {
     let mut setup = Setup { mutant, ..scenarios::of(seed)(&mut dice) };
     // Some runs stand for commands, which share no connection, and need notes in place of scouts.
     setup.has_lasting_clients = setup.shares.contains(&true) || seed / scenarios::PERIOD % 2 == 1;
+    setup.is_full = seed / scenarios::PERIOD % 4 == 2;
     let mut world = World::new(setup, dice);
     world.node.engine = Engine::of_seed(seed);
     world.node.scripts.fault = CacheFault::of_seed(seed);

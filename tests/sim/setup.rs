@@ -66,6 +66,8 @@ pub struct Setup {
     pub step: Moment,
     /// Otherwise each client ends with its request, as that of the command does, and has no scouts.
     pub has_lasting_clients: bool,
+    /// Whether the server refuses the connections of scouts, as at its `maxclients`.
+    pub is_full: bool,
     pub expected: Expected,
     /// No failure starts after this time.
     pub faults_until: Moment,
@@ -159,6 +161,7 @@ impl Setup {
             is_resp2: false,
             step: 0,
             has_lasting_clients: true,
+            is_full: false,
             expected: Expected::Nothing,
             faults_until,
             acquires_until: faults_until + dice.between(SECOND, 3 * SECOND),

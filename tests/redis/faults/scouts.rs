@@ -10,8 +10,12 @@ use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, PASSED, client, lock, ms, sharing_client, wait};
 
+fn channel_of_scouts(name: &str) -> String {
+    format!("{name}-{:032x}", 1_u128 << 64 | 6 << 56)
+}
+
 fn scouts_at(server: &Server, name: &str) -> u64 {
-    server.members(&format!("{name}-{:032x}", 1_u128 << 64 | 6 << 56))
+    server.members(&channel_of_scouts(name))
 }
 
 fn stopped_holder(server: &Server, name: &str, options: &[&str]) -> Worker {
@@ -196,4 +200,58 @@ fn clients_that_end_with_their_request_get_back_the_permit_of_a_stalled_holder()
             !server.client_names().contains(&name)
         }));
     });
+}
+
+/// Lets the server refuse all new connections. Returns an open one.
+fn fill(server: &Server) -> redis::Connection {
+    let mut admin = server.connection();
+    redis::cmd("CONFIG").arg(("SET", "maxclients", 1)).exec(&mut admin).unwrap();
+    admin
+}
+
+#[test]
+fn a_busy_semaphore_gets_back_a_permit_although_the_server_takes_no_further_connection() {
+    let server = Server::start();
+    let permit = |client: &Client| client.semaphore("gpu", 3, LockOptions::new()).unwrap();
+    let proxy = Proxy::before(server.port());
+    let holder = permit(&client(&proxy.url()));
+    holder.acquire(Wait::Forever).unwrap();
+    let client = sharing_client(&server.url());
+    let bystander = lock(&client, "other");
+    bystander.acquire(Wait::Forever).unwrap();
+    let _admin = fill(&server);
+    proxy.hold();
+    side_by_side(&[(); 5], |(), _| {
+        assert!(wait_until(LONG * 2, || {
+            let own = permit(&client);
+            own.acquire(Wait::For(LONG)).unwrap();
+            std::thread::sleep(ms(30));
+            client.stats().unwrap().reaps > 0
+        }));
+    });
+    assert!(!holder.is_held());
+    bystander.release().unwrap();
+}
+
+#[test]
+fn a_scout_on_the_connection_of_the_locks_gives_way_to_a_request() {
+    let server = Server::start();
+    let mut holder = stopped_holder(&server, "jobs", &["session_ms=300000"]);
+    let rival = lock(&sharing_client(&server.url()), "jobs");
+    assert_eq!(rival.acquire(wait(1_000)).unwrap_err().status(), Status::Timeout);
+    let mut admin = fill(&server);
+    let mut count = |channel: &str| {
+        let mut count = redis::cmd("PUBSUB");
+        count.arg(("NUMSUB", channel)).query::<(String, u64)>(&mut admin).unwrap().1
+    };
+    let scouts = channel_of_scouts("jobs");
+    assert!(
+        wait_until(LONG, || !ask_briefly(&rival) && wait_until(ms(1_000), || count(&scouts) == 1))
+    );
+    rival.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+    // By itself, the scout would stay for ten more seconds.
+    assert!(wait_until(ms(5_000), || count("jobs") == 2 && count(&scouts) == 0));
+    assert!(!rival.is_held());
+    holder.kill();
+    assert!(wait_until(LONG, || rival.is_held()));
 }

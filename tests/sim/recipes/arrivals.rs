@@ -69,3 +69,22 @@ fn a_busy_semaphore_gets_back_the_permits_of_the_dead_whenever_they_die() {
         assert_eq!(reclaim(plan, 12).judge.violation, None, "seed {seed}");
     }
 }
+
+/// The four living permits serve these requests, so none of them joins a dead slot for long.
+#[test]
+fn a_busy_semaphore_reaps_the_dead_although_the_server_takes_no_further_connection() {
+    for seed in sample_of(0..8) {
+        let death = 3 * SECOND + seed * 150 * MS;
+        let mut world = World::new(Plan {
+            is_full: true,
+            reconnects: seed % 4 == 1,
+            is_cluster: seed % 4 == 2,
+            ..dead_permits(seed, Patience::Timeout(5 * SECOND), 25, death)
+        });
+        world.judge.reclaim_within = 600 * SECOND;
+        world.run_until(death + 10 * SECOND);
+        assert_eq!(world.judge.violation, None, "seed {seed}");
+        let reaps = &world.reaps;
+        assert!(matches!(reaps[..], [(at, 7)] if at >= death + 4_500 * MS), "{seed}: {reaps:?}");
+    }
+}

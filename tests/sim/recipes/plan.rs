@@ -90,6 +90,8 @@ pub struct Plan {
     pub is_cluster: bool,
     /// Without it, each lock of a set has a connection of its own.
     pub shares: bool,
+    /// Whether the server refuses the connections of scouts, as at its `maxclients`.
+    pub is_full: bool,
     /// A fault of the scouts.
     pub mutant: Option<Mutant>,
     pub engine: Engine,
@@ -111,6 +113,7 @@ impl Plan {
             is_resp2: false,
             is_cluster: false,
             shares: true,
+            is_full: false,
             mutant: None,
             engine: Engine::Rust,
         }
@@ -165,6 +168,7 @@ impl Plan {
             reconnects: dice.one_in(4),
             period: dice.pick(&[0, 0, 0, 500 * MS]),
             is_resp2: dice.one_in(8),
+            is_full: seed.is_multiple_of(5),
             ..Self::calm((0..dice.between(2, 14)).map(|_| role(dice)), end)
         }
     }

@@ -4,11 +4,10 @@
 use std::time::{Duration, Instant};
 
 use portalock::Result;
-use portalock::simulation::{
-    Address, Found, Location, MasterReport, SentinelReply, SlotRange, pause_error,
-};
+use portalock::simulation::{Address, Found, Location, MasterReport, SentinelReply, SlotRange};
 
 use crate::agenda::{MS, Moment, SECOND, span};
+use crate::driver::passing_error;
 
 pub const SERVERS: usize = 4;
 pub const SENTINELS: usize = 3;
@@ -70,12 +69,6 @@ fn ip_of(server: usize) -> std::net::IpAddr {
 
 fn name_of(host: &Location) -> usize {
     (0..SERVERS).find(|name| location(*name) == *host).unwrap()
-}
-
-/// Only the library can make errors. Any that is worth a retry stands for a server that cannot be
-/// asked.
-pub fn passing_error() -> portalock::Error {
-    pause_error(Duration::ZERO, false)
 }
 
 impl Health {

@@ -10,14 +10,12 @@ use portalock::simulation::{
 };
 use portalock::{LockOptions, Wait};
 
-use super::deployment::{
-    Deployment, Health, MASTERS, SENTINELS, SERVERS, location, passing_error, server_at,
-};
+use super::deployment::{Deployment, Health, MASTERS, SENTINELS, SERVERS, location, server_at};
 use super::workers::{News, Workers};
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
 use crate::dice::Dice;
-use crate::driver::{Driver, Progress, is_due};
+use crate::driver::{Driver, Progress, is_due, passing_error};
 use crate::network::{Network, UP};
 use crate::node::Node;
 use crate::socket::Plug;
