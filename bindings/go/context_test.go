@@ -82,8 +82,8 @@ func TestADeadlineErrorNamesTheEarlierTrouble(t *testing.T) {
 
 func TestQueriesEndWithTheirContext(t *testing.T) {
 	s := start(t)
-	client := s.client(t)
-	mutex := named(t, client, "asked")
+	client := s.client(t, WithConnectTimeout(time.Hour))
+	mutex := named(t, client, "asked", enduring...)
 	must(t, mutex.Lock(background))
 	s.pause()
 	defer s.resume()
@@ -93,7 +93,7 @@ func TestQueriesEndWithTheirContext(t *testing.T) {
 		"ping":    func(ctx context.Context) error { _, err := client.Ping(ctx); return err },
 	}
 	for name, query := range queries {
-		ctx, cancel := context.WithCancel(background)
+		ctx, cancel := context.WithTimeout(background, time.Hour)
 		time.AfterFunc(50*time.Millisecond, cancel)
 		begun := time.Now()
 		if err := query(ctx); !errors.Is(err, context.Canceled) {

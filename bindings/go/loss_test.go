@@ -98,8 +98,9 @@ func TestAHoldIsCertainForItsSessionTimeout(t *testing.T) {
 
 // doubtful returns a held Mutex whose server has stopped answering. The last confirmation of the lock is so old that
 // Unlock has to wait for the server.
-func doubtful(t *testing.T, s *server) *Mutex {
-	mutex := named(t, s.client(t), "doubtful", WithUnavailableTimeout(100*time.Millisecond))
+func doubtful(t *testing.T, s *server, options ...MutexOption) *Mutex {
+	client := s.client(t, WithConnectTimeout(time.Hour))
+	mutex := named(t, client, "doubtful", append(options, WithUnavailableTimeout(100*time.Millisecond))...)
 	must(t, mutex.Lock(background))
 	time.Sleep(100 * time.Millisecond)
 	s.pause()
@@ -108,7 +109,7 @@ func doubtful(t *testing.T, s *server) *Mutex {
 }
 
 func TestUnlockReportsALossIfTheServerDoesNotConfirm(t *testing.T) {
-	mutex := doubtful(t, start(t))
+	mutex := doubtful(t, start(t), WithSessionTimeout(4*time.Second))
 	begun := time.Now()
 	unlocked := make(chan error, 1)
 	go func() { unlocked <- mutex.Unlock() }()
@@ -120,8 +121,10 @@ func TestUnlockReportsALossIfTheServerDoesNotConfirm(t *testing.T) {
 	if err := mutex.Unlock(); !errors.Is(err, ErrNotHeld) {
 		t.Error(err)
 	}
-	if took := time.Since(begun); took > atMost(500*time.Millisecond) {
-		t.Error(took)
+	select {
+	case err := <-unlocked:
+		t.Fatal("the other calls have waited for the Unlock:", err)
+	case <-time.After(100 * time.Millisecond):
 	}
 	if err := <-unlocked; !errors.Is(err, ErrLost) {
 		t.Fatal(err)
@@ -150,7 +153,7 @@ func TestWithLockReportsALossIfTheServerDoesNotConfirm(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForTheServer(t *testing.T) {
-	mutex := doubtful(t, start(t))
+	mutex := doubtful(t, start(t), WithSessionTimeout(time.Hour))
 	begun := time.Now()
 	must(t, mutex.Close())
 	if took := time.Since(begun); took > atMost(500*time.Millisecond) {

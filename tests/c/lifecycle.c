@@ -30,7 +30,8 @@ static void basics(void)
     long long begun = check_ms();
     ANSWERS(PL_TIMEOUT, pl_lock_acquire(two, 200, &error));
     long long took = check_ms() - begun;
-    CHECK(took >= 200 && took < check_at_most(700));
+    /* The default timeout would take 5 s. */
+    CHECK(took >= 200 && took < check_at_most(700) && took < 5000);
 
     ANSWERS(PL_OK, pl_lock_release(one, &error));
     ANSWERS(PL_NOT_HELD, pl_lock_release(one, &error));

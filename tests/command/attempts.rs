@@ -10,7 +10,6 @@ use crate::signals::is_stopped;
 use crate::support::locks::lone_lock;
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::settled;
-use crate::support::timing::at_most;
 use crate::support::{Server, die_with_parent, wait_until};
 
 /// A lock, a reader, a semaphore and a set. Each waits at the lock `job`.
@@ -154,7 +153,7 @@ fn a_stopped_waiter_keeps_its_time_limit_and_can_be_ended() {
     let limit = Duration::from_secs(4);
     std::thread::sleep(limit);
     let resumed = std::time::Instant::now();
-    assert!(resume(refused) == 7 && resumed.elapsed() < at_most(limit));
+    assert!(resume(refused) == 7 && resumed.elapsed() < limit);
     holder.release_wait(LONG).unwrap();
     assert_eq!(resume(served), 0);
 }

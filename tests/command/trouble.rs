@@ -79,12 +79,16 @@ fn a_server_that_refuses_clients_ends_the_command_at_once() {
 #[test]
 fn a_silent_server_or_holder_does_not_extend_the_timeout() {
     let server = Server::start();
-    let holder = portalock(&server).args(&["run", "x", "-c", "echo in; exec sleep 60"]).start();
+    let holder = portalock(&server)
+        .args(&["run", "--session-timeout=5m", "x", "-c", "echo in; exec sleep 60"])
+        .start();
     holder.await_out("in");
     stop(holder.pid());
     let timed = |words: &[&str], code: i32| {
         let begun = Instant::now();
-        let ended = portalock(&server).args(words).run();
+        let mut program = portalock(&server).args(words);
+        program.env("PORTALOCK_URL", &format!("{}?dial_timeout=300s", server.url()));
+        let ended = program.run();
         let (all, took) = (begun.elapsed(), ended.took);
         assert_eq!(ended.code(), code, "{words:?}: {ended:?}");
         assert!(!ended.err.contains("keeps trying"), "{words:?}: {ended:?}");
@@ -149,7 +153,9 @@ fn a_signal_does_not_wait_for_a_silent_server() {
     running.signal(libc::SIGTERM);
     let ended = running.wait();
     assert_eq!(ended.code(), 128 + libc::SIGTERM, "{ended:?}");
-    assert!(begun.elapsed() < at_most(Duration::from_millis(1200)), "{:?}", begun.elapsed());
+    // The limit stays below the connect timeout, which the attempt has just begun.
+    let limit = at_most(Duration::from_millis(1200)).min(Duration::from_secs(4));
+    assert!(begun.elapsed() < limit, "{:?}", begun.elapsed());
 }
 
 #[test]

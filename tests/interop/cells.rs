@@ -95,7 +95,10 @@ fn portalock_holds_shared(version: Version) {
 }
 
 fn portalocker_crashes(version: Version) {
-    let Pair { _server, mut ours, mut theirs } = pair(version);
+    let server = Server::start();
+    // A crash that is noticed only as a silence takes minutes.
+    let mut ours = Worker::spawn_with(&server.tcp_url(), NAME, &["unavailable_ms=300000"]);
+    let mut theirs = version.spawn(&server, NAME);
     theirs.expect("x", "got x");
     ours.tell("x 30000");
     assert!(ours.is_silent(ms(300)));

@@ -53,6 +53,17 @@ pub fn lone_lock(url: &str, name: &str) -> Lock {
     lock(&client(url), name)
 }
 
+/// Like [`lone_lock`], but a call that ran into the timeout of its connection, of its session or of
+/// its options would take minutes.
+pub fn patient_lock(url: &str, name: &str) -> Lock {
+    let minutes = Duration::from_secs(300);
+    let mut of_client = ClientOptions::new();
+    of_client.connect_timeout(minutes).unwrap();
+    let mut options = LockOptions::new();
+    options.session_timeout(minutes).unwrap().timeout(Wait::For(minutes)).unwrap();
+    Client::new(url, of_client).unwrap().lock(name, options).unwrap()
+}
+
 /// Returns the losses that the callback of a lock reports, with their times.
 pub fn watch(lock: &Lock) -> Receiver<(Instant, Loss)> {
     let (sender, receiver) = channel();

@@ -4,6 +4,9 @@
 //! and `./dev soak times` judges the exact figures, by setting `PORTALOCK_EXACT_TIMES`. A check of
 //! exclusion never goes through this module. Neither does a lower bound on a time, which no delay
 //! can break.
+//!
+//! So `at_most` alone cannot show that a step is prompt. A test whose name says so also holds the
+//! reply back, or lets the slow way take minutes, as `patient_lock` does.
 
 use std::time::Duration;
 

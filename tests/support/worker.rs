@@ -17,6 +17,9 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, State, Wait};
 use super::crowd::Crowd;
 use super::{die_with_parent, signal, stop, wait_until};
 
+/// With these options, a departure that is noticed only at the session's end takes minutes.
+pub const PATIENT: &[&str] = &["session_ms=300000"];
+
 /// The arguments that make a test program a worker.
 pub const ENTRY: [&str; 5] =
     ["--exact", "worker_entry", "--ignored", "--nocapture", "--test-threads=1"];

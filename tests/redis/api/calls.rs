@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{LockOptions, Status, Wait};
 
+use crate::support::locks::patient_lock;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, soon, status, wait};
@@ -141,8 +142,8 @@ fn dropping_a_held_lock_frees_it_at_once() {
 #[test]
 fn the_waiter_follows_a_dropped_holder() {
     let server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
-    let waiter = lone_lock(&server.url(), "jobs");
+    let holder = patient_lock(&server.url(), "jobs");
+    let waiter = patient_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::support::fake::Fake;
-use crate::support::locks::census;
+use crate::support::locks::{census, patient_lock};
 use crate::support::nowhere::{UNKNOWN_HOST, unanswered_port};
 use crate::support::timing::at_most;
 use crate::support::{Server, field, wait_until};
@@ -47,7 +47,7 @@ fn useless_urls() -> Vec<(&'static str, String)> {
 fn a_cancel_ends_an_acquire_without_a_server() {
     for (what, url) in useless_urls() {
         println!("{what}:");
-        let lock = lone_lock(&url, "jobs");
+        let lock = patient_lock(&url, "jobs");
         for pause in [0, 5, 100] {
             let ended = end(&lock, || lock.holder_id().is_some(), pause, Lock::cancel);
             assert_eq!(ended, Status::Cancelled, "{what}");
@@ -61,7 +61,7 @@ fn a_cancel_ends_an_acquire_without_a_server() {
 fn a_close_ends_an_acquire_without_a_server() {
     for (what, url) in useless_urls() {
         println!("{what}:");
-        let lock = lone_lock(&url, "jobs");
+        let lock = patient_lock(&url, "jobs");
         let ended = end(&lock, || lock.holder_id().is_some(), 20, Lock::close);
         assert_eq!(ended, Status::Cancelled, "{what}");
         assert_eq!(status(lock.acquire(wait(100))), Status::Invalid, "{what}");
@@ -71,7 +71,8 @@ fn a_close_ends_an_acquire_without_a_server() {
 #[test]
 fn a_close_ends_a_wait_and_leaves_the_channel() {
     let server = Server::start();
-    let (holder, waiter) = (lone_lock(&server.url(), "jobs"), lone_lock(&server.url(), "jobs"));
+    let (holder, waiter) =
+        (patient_lock(&server.url(), "jobs"), patient_lock(&server.url(), "jobs"));
     holder.acquire(wait(5_000)).unwrap();
     let ended = end(&waiter, || census(&server.url(), "jobs") == (1, 1), 20, Lock::close);
     assert_eq!(ended, Status::Cancelled);

@@ -9,7 +9,7 @@ use portalock::{
 };
 
 use crate::support::fake::Fake;
-use crate::support::locks::spawn_waiter;
+use crate::support::locks::{patient_lock, spawn_waiter};
 use crate::support::nowhere::{UNKNOWN_HOST, unanswered_port};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -94,7 +94,7 @@ fn a_cancel_ends_a_started_acquire_without_a_server() {
     let unknown = format!("redis://{UNKNOWN_HOST}");
     for url in [&*Fake::silent().url(), &unanswered_port(), &unknown, "unix:///nowhere"] {
         for pause in [0, 5, 100] {
-            let lock = lone_lock(url, "jobs");
+            let lock = patient_lock(url, "jobs");
             let outcome = start(&lock, Mode::Exclusive, Wait::Forever);
             // The pause only varies what the acquire is doing at its end.
             std::thread::sleep(ms(pause));

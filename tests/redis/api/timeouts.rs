@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Error, Lock, LockOptions, Status, Wait};
 
-use crate::support::locks::{await_stall, census, lone_locks};
+use crate::support::locks::{await_stall, census, lone_locks, patient_lock};
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
@@ -34,9 +34,9 @@ fn assert_alone(server: &Server, holder: &portalock::Lock) {
 #[test]
 fn a_timeout_comes_in_time_and_leaves_no_member() {
     let server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
+    let holder = patient_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
-    let waiter = lone_lock(&server.url(), "jobs");
+    let waiter = patient_lock(&server.url(), "jobs");
     for _ in 0..3 {
         let begun = Instant::now();
         assert_eq!(status(waiter.acquire(wait(SPAN))), Status::Timeout);
@@ -49,9 +49,9 @@ fn a_timeout_comes_in_time_and_leaves_no_member() {
 #[test]
 fn a_waiter_times_out_although_the_server_stops() {
     let server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
+    let holder = patient_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
-    let waiter = lone_lock(&server.url(), "jobs");
+    let waiter = patient_lock(&server.url(), "jobs");
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {
             let begun = Instant::now();
@@ -77,10 +77,10 @@ fn a_waiter_times_out_although_the_server_stops() {
 #[test]
 fn an_acquire_at_a_stopped_server_ends_in_time() {
     let server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
+    let holder = patient_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
     for url in [server.url(), server.tcp_url()] {
-        let waiter = lone_lock(&url, "jobs");
+        let waiter = patient_lock(&url, "jobs");
         server.stop();
         let begun = Instant::now();
         let outcome = waiter.acquire(wait(SPAN));
@@ -95,7 +95,7 @@ fn an_acquire_at_a_stopped_server_ends_in_time() {
 #[test]
 fn a_pooled_connection_to_a_stopped_server_ends_in_time() {
     let server = Server::start();
-    let lock = lone_lock(&server.url(), "jobs");
+    let lock = patient_lock(&server.url(), "jobs");
     lock.acquire(wait(5_000)).unwrap();
     lock.release_wait(LONG).unwrap();
     server.stop();
@@ -164,30 +164,24 @@ fn fail_when_locked_still_waits_for_the_server() {
 /// a quarter of the `unavailable_timeout`.
 const STEP: u64 = 250;
 
-/// On a busy machine a step may take too long. So one success in ten attempts is enough.
-fn succeeds_in_ten_attempts(attempt: impl Fn() -> Result<(), Error>) {
-    let mut outcomes = (0..10).map(|_| attempt());
-    assert!(outcomes.any(|outcome| outcome.inspect_err(|error| println!("{error}")).is_ok()));
-}
-
 /// Checks that free locks can be acquired with a timeout of 1 ms, by calls that wait and by
 /// acquires that are started.
 pub fn assert_acquires_free_locks(client: &Client) {
     let mut non_blocking = LockOptions::new();
     non_blocking.fail_when_locked(true);
-    for options in [LockOptions::new(), non_blocking] {
+    for mut options in [LockOptions::new(), non_blocking] {
+        // Each step gets a quarter of this, which is enough on a busy machine too.
+        options.unavailable_timeout(LONG).unwrap();
         let lock = client.lock("jobs", options).unwrap();
         // The first acquire uses a new connection, and the next one a pooled connection.
         for _ in 0..2 {
-            succeeds_in_ten_attempts(|| lock.acquire(wait(1)));
+            lock.acquire(wait(1)).unwrap();
             lock.release_wait(LONG).unwrap();
         }
-        succeeds_in_ten_attempts(|| {
-            let (sender, outcome) = std::sync::mpsc::channel();
-            let done = move |outcome: &Result<(), Error>| drop(sender.send(outcome.clone()));
-            lock.start_acquire(None, wait(1), Some(Box::new(done))).unwrap();
-            outcome.recv_timeout(LONG).unwrap()
-        });
+        let (sender, outcome) = std::sync::mpsc::channel();
+        let done = move |outcome: &Result<(), Error>| drop(sender.send(outcome.clone()));
+        lock.start_acquire(None, wait(1), Some(Box::new(done))).unwrap();
+        outcome.recv_timeout(LONG).unwrap().unwrap();
         lock.release_wait(LONG).unwrap();
     }
 }
@@ -208,12 +202,12 @@ fn a_timeout_below_the_round_trip_still_gets_a_free_lock() {
 fn a_timeout_below_the_round_trip_ends_with_the_first_answer() {
     needs!(Resp3);
     let server = Server::start();
-    let holder = lone_lock(&server.url(), "jobs");
+    let holder = patient_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
     for span in [40, 150] {
         let path = Proxy::far(server.port(), ms(span));
         for (lock, expected) in [
-            (lone_lock(&path.url(), "jobs"), Status::Timeout),
+            (patient_lock(&path.url(), "jobs"), Status::Timeout),
             (lock_that_fails_when_locked(&crate::client(&path.url())), Status::Locked),
         ] {
             for _ in 0..2 {
@@ -245,7 +239,7 @@ fn a_server_that_falls_silent_ends_a_short_acquire() {
     let step = 4 * STEP;
     let mut options = LockOptions::new();
     options.unavailable_timeout(ms(4 * step)).unwrap();
-    let client = crate::client(&format!("{}?protocol=resp2", proxy.url()));
+    let client = crate::client(&format!("{}?protocol=resp2&dial_timeout=300s", proxy.url()));
     let lock = client.lock("jobs", options).unwrap();
     let begun = Instant::now();
     assert_eq!(status(lock.acquire(wait(1))), Status::Unresponsive);
@@ -256,7 +250,7 @@ fn a_server_that_falls_silent_ends_a_short_acquire() {
 #[test]
 fn a_silent_server_extends_a_short_timeout_a_little() {
     let mut server = Server::start();
-    let lock = lone_lock(&server.url(), "jobs");
+    let lock = patient_lock(&server.url(), "jobs");
     server.stop();
     let begun = Instant::now();
     let outcome = lock.acquire(wait(1));
@@ -295,7 +289,7 @@ fn a_single_attempt_at_a_stopped_server_ends_soon() {
     options.connect_timeout(ms(200)).unwrap();
     let client = Client::new(&server.url(), options).unwrap();
     let mut options = LockOptions::new();
-    options.unavailable_timeout(ms(100)).unwrap();
+    options.unavailable_timeout(ms(100)).unwrap().timeout(Wait::Forever).unwrap();
     let lock = client.lock("jobs", options).unwrap();
     server.stop();
     let begun = Instant::now();

@@ -78,7 +78,7 @@ fn stall(server: &Server) {
 }
 
 #[test]
-fn a_short_acquire_gets_past_a_forgotten_connection_whose_first_use_met_a_stall() {
+fn an_acquire_gets_past_a_forgotten_connection_whose_first_use_met_a_stall() {
     let server = Server::start();
     let ask: fn(&Client) = |client| drop(client.holders("job", LONG).unwrap());
     let use_lock: fn(&Client) = |client| {
@@ -111,12 +111,12 @@ fn assert_replaced_soon_after_questions(server: &Server, names: [&str; 2]) {
 }
 
 #[test]
-fn a_slow_question_does_not_delay_the_replacement_of_its_forgotten_connection() {
+fn the_forgotten_connection_of_a_slow_question_is_tried_once_and_replaced() {
     assert_replaced_soon_after_questions(&Server::start(), ["quick", "slow"]);
 }
 
 #[test]
-fn a_slow_login_does_not_delay_the_replacement_after_a_quick_question() {
+fn the_forgotten_connection_of_a_slow_login_is_tried_once_and_replaced() {
     let server = Server::start();
     stall(&server);
     assert_replaced_soon_after_questions(&server, ["first", "quick"]);

@@ -7,14 +7,12 @@ use portalock::{Client, Holder, LockOptions, State, Wait};
 use crate::faults::queue::Queue;
 use crate::support::dice::Dice;
 use crate::support::timing::at_most;
-use crate::support::worker::Worker;
+use crate::support::worker::{PATIENT, Worker};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, ms, soon, wait};
 
 const KILLS: usize = 200;
 const CROWD: usize = 5;
-/// With this option, a crash that is noticed only at the session's end takes minutes.
-const PATIENT: &[&str] = &["session_ms=300000"];
 /// The longest time from the death of a holder to the next grant. Usually it is 20 ms. If the first
 /// waiter has died just before, the caller of the next one notices that after 200 ms.
 const LIMIT: Duration = ms(500);

@@ -43,7 +43,7 @@ fn checks_every_1500_ms_report_a_partition() {
 }
 
 #[test]
-fn health_checks_keep_their_interval() {
+fn health_checks_go_on_and_come_no_faster_than_their_interval() {
     let server = Server::start();
     let lock = patient_checked_lock(&server.url(), "health", 400);
     lock.acquire(Wait::Default).unwrap();

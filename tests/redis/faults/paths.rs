@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use portalock::{Status, Wait};
 
+use crate::support::locks::patient_lock;
 use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -86,7 +87,7 @@ fn waiters_on_silent_paths_do_not_block_for_long() {
 
 /// Checks that an acquire ends at once if waiting cannot help.
 fn assert_ends_at_once(url: &str, expected: Status) {
-    let lock = lone_lock(url, "jobs");
+    let lock = patient_lock(url, "jobs");
     for wait in [wait(15_000), Wait::Forever, Wait::Once] {
         let begun = Instant::now();
         let error = failure(lock.acquire(wait));

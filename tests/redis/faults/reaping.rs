@@ -26,7 +26,7 @@ enum Comes {
 /// `docs/choosing.md` promises the times for an `unavailable_timeout`. Their upper bounds have 2 s
 /// of slack.
 #[test]
-fn a_stopped_holder_is_reaped_in_the_documented_time_and_told_later() {
+fn a_stopped_holder_is_reaped_only_after_its_time_and_told_later() {
     // The options of both, the waiter, the time until its grant, and the least time for which the
     // holder is stopped.
     let rows: [(&[&str], _, _, _); 6] = [

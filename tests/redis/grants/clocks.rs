@@ -1,5 +1,5 @@
 //! Processes whose wall clock is set a day forward and back. Locks, timeouts and the order of
-//! waiters must not depend on it.
+//! waiters must not depend on it. A process whose clocks crawl shows that a step needs no timer.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -7,6 +7,7 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 use crate::support::features::{Feature, has};
+use crate::support::proxy::Proxy;
 use crate::support::scripts::statistic;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -50,12 +51,21 @@ impl Clock {
     }
 
     fn worker(&self, url: &str, name: &str, settings: &[&str]) -> Worker {
+        self.spawn(url, name, settings, ("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
+    }
+
+    /// Starts a worker in which every timer takes a thousand times as long.
+    fn crawling_worker(&self, url: &str, name: &str) -> Worker {
+        self.spawn(url, name, &[], ("FAKETIME", "+0 x0.001"))
+    }
+
+    fn spawn(&self, url: &str, name: &str, settings: &[&str], variable: (&str, &str)) -> Worker {
         let (library, offset) = (self.library.to_str().unwrap(), self.offset());
         let environment = [
             ("LD_PRELOAD", library),
             ("FAKETIME_TIMESTAMP_FILE", offset.to_str().unwrap()),
             ("FAKETIME_NO_CACHE", "1"),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+            variable,
         ];
         let mut worker = Worker::spawn_under(&["env"], url, name, settings, &environment);
         // A killed worker would leave the shared memory of libfaketime behind. Once the worker
@@ -264,4 +274,27 @@ fn ids_of_a_process_rise_after_its_clock_goes_back() {
     }
     let other = id_of_one_acquire(&mut Worker::spawn(&server.url(), "other"));
     assert!(before > other, "{before} is a day ahead of {other}");
+}
+
+/// The leave waits for the reply to the pong, and the later commands wait for that of the leave.
+#[test]
+fn with_resp2_a_release_behind_a_pong_goes_on_as_soon_as_the_pong_is_answered() {
+    let Some(clock) = Clock::new() else { return };
+    let server = Server::start();
+    let (pongs, pong_seen) = std::sync::mpsc::channel();
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() && piece.has(r#""held""#) {
+            let (gate, opened) = std::sync::mpsc::channel::<()>();
+            pongs.send(gate).unwrap();
+            let _ = opened.recv();
+        }
+    });
+    // Without polling, a timer would continue the release after 250 ms, which are minutes here.
+    let mut holder = clock.crawling_worker(&format!("{}?protocol=resp2", proxy.url()), "jobs");
+    holder.expect("x", "got x");
+    server.run::<u64>(&["PUBLISH", "jobs", r#"{"queue":1,"response_channel":"answers"}"#]);
+    let gate = pong_seen.recv_timeout(LONG).unwrap();
+    holder.expect("release", "released");
+    drop(gate);
+    assert!(wait_until(LONG, || server.members("jobs") == 0));
 }

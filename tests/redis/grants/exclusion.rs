@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use crate::support::timing::at_most;
-use crate::support::worker::Worker;
+use crate::support::worker::{PATIENT, Worker};
 use crate::support::{Server, wait_until};
 use crate::{LONG, lone_lock, ms, wait};
 
@@ -101,8 +101,8 @@ fn a_waiter_that_gives_up_does_not_delay_the_next() {
     let server = Server::start();
     let holder = lone_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
-    let mut first = Worker::spawn(&server.url(), "jobs");
-    let mut second = Worker::spawn(&server.url(), "jobs");
+    let mut first = Worker::spawn_with(&server.url(), "jobs", PATIENT);
+    let mut second = Worker::spawn_with(&server.url(), "jobs", PATIENT);
     // The second one has to be running, so that it joins before the first one gives up.
     second.expect("hello", "hello");
     first.tell("x 2000");

@@ -8,7 +8,7 @@ use std::time::Instant;
 use portalock::Status;
 
 use crate::support::timing::at_most;
-use crate::support::worker::Worker;
+use crate::support::worker::{PATIENT, Worker};
 use crate::support::{Server, SetAtEnd};
 use crate::{LONG, lone_lock, ms, status, wait};
 
@@ -102,9 +102,9 @@ fn take_turns(server: &Server, what: &str) {
 }
 
 fn survive_a_kill(server: &Server, what: &str) {
-    let mut holder = Worker::spawn(&server.url(), "kills");
+    let mut holder = Worker::spawn_with(&server.url(), "kills", PATIENT);
     holder.expect("x 5000", "got x");
-    let mut next = Worker::spawn(&server.url(), "kills");
+    let mut next = Worker::spawn_with(&server.url(), "kills", PATIENT);
     next.tell("x 10000");
     server.await_waiters("kills", 1);
     server.await_answers("kills");

@@ -8,7 +8,6 @@ use std::time::Instant;
 use portalock::{LockOptions, LossReason, Mode, State, Status, Wait};
 
 use crate::support::proxy::Proxy;
-use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, field, reconnect, wait_until};
 use crate::{
@@ -292,32 +291,4 @@ fn clients_of_both_protocols_never_hold_a_lock_together() {
             });
         }
     });
-}
-
-/// The leave waits for the reply to the pong, and the later commands wait for that of the leave.
-#[test]
-fn a_release_behind_a_pong_goes_on_as_soon_as_the_pong_is_answered() {
-    let server = Server::start();
-    let (pongs, pong_seen) = std::sync::mpsc::channel();
-    let proxy = Proxy::editing(server.port(), move |piece| {
-        if piece.is_request() && piece.has(r#""held""#) {
-            let (gate, opened) = std::sync::mpsc::channel::<()>();
-            pongs.send(gate).unwrap();
-            let _ = opened.recv();
-        }
-    });
-    let holder = lone_lock(&format!("{}?protocol=resp2", proxy.url()), "jobs");
-    // Without polling, a timer would continue the release after 250 ms. A busy machine can delay
-    // some rounds as much.
-    let is_before_the_timer = |_| {
-        holder.acquire(Wait::For(LONG)).unwrap();
-        let pinged = Instant::now();
-        server.run::<u64>(&["PUBLISH", "jobs", r#"{"queue":1,"response_channel":"answers"}"#]);
-        let gate = pong_seen.recv_timeout(LONG).unwrap();
-        holder.release().unwrap();
-        drop(gate);
-        assert!(wait_until(LONG, || server.members("jobs") == 0));
-        pinged.elapsed() < at_most(ms(200))
-    };
-    assert!((0..12).any(is_before_the_timer));
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use portalock::{Status, Wait};
 
 use crate::support::fake::{Fake, answer};
-use crate::support::locks::await_stall;
+use crate::support::locks::{await_stall, patient_lock};
 use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -146,7 +146,7 @@ fn an_acquire_over_a_one_way_path_ends_in_time() {
         [("nothing comes back", Fake::silent().url()), ("nothing arrives", without_requests.url())]
     {
         let begun = Instant::now();
-        let error = failure(lone_lock(&url, "jobs").acquire(wait(400)));
+        let error = failure(patient_lock(&url, "jobs").acquire(wait(400)));
         assert_eq!(error.status(), Status::Unresponsive, "{what}: {error}");
         let took = begun.elapsed();
         assert!(took >= ms(400) && took < at_most(ms(2_000)), "{what}: {took:?}");
@@ -166,7 +166,7 @@ fn login_and_permission_errors_end_an_acquire_at_once() {
         (url("limited", "right"), Status::Denied),
     ] {
         let begun = Instant::now();
-        let error = failure(lone_lock(&url, "jobs").acquire(Wait::Forever));
+        let error = failure(patient_lock(&url, "jobs").acquire(Wait::Forever));
         assert_eq!(error.status(), expected, "{error}");
         assert!(
             begun.elapsed() < at_most(Duration::from_secs(2)) && !error.message().contains("right")
@@ -181,7 +181,7 @@ fn a_missing_database_is_reported_at_once() {
     for url in [format!("{}?db=16", server.url()), format!("{}?db=16&protocol=resp2", server.url())]
     {
         let begun = Instant::now();
-        let error = failure(lone_lock(&url, "jobs").acquire(Wait::Forever));
+        let error = failure(patient_lock(&url, "jobs").acquire(Wait::Forever));
         assert_eq!(error.status(), Status::Invalid, "{error}");
         assert!(error.message().contains("ERR DB index is out of range"), "{error}");
         assert!(!error.is_retryable() && begun.elapsed() < at_most(Duration::from_secs(2)));

@@ -295,7 +295,7 @@ fn a_mismatch_of_tls_and_plain_text_is_named() {
 fn a_handshake_with_a_silent_server_ends_in_time() {
     let url = format!("rediss://{}", Fake::silent().address);
     let mut options = ClientOptions::new();
-    options.connect_timeout(ms(300)).unwrap().tls_insecure_no_verification(true);
+    options.connect_timeout(ms(300_000)).unwrap().tls_insecure_no_verification(true);
     let client = Client::new(&url, options).unwrap();
     let begun = Instant::now();
     assert_eq!(failure(client.ping(ms(300))).status(), Status::Unresponsive);

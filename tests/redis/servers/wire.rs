@@ -9,6 +9,7 @@ use portalock::{Client, ClientOptions, LockOptions, Status};
 use crate::support::dice::Dice;
 use crate::support::fake::Fake;
 use crate::support::features::{Feature, has};
+use crate::support::locks::patient_lock;
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
@@ -108,7 +109,7 @@ fn replies_that_break_off_end_an_acquire_in_time() {
                 left -= piece.bytes.len();
             }
         });
-        let lock = lone_lock(&proxy.url(), "jobs");
+        let lock = patient_lock(&proxy.url(), "jobs");
         let begun = Instant::now();
         match lock.acquire(wait(300)) {
             Ok(()) => assert!(keep > 100, "granted by {keep} bytes"),
@@ -117,7 +118,7 @@ fn replies_that_break_off_end_an_acquire_in_time() {
         assert!(begun.elapsed() < at_most(ms(1_300)), "{keep}: {:?}", begun.elapsed());
     }
     assert!(wait_until(soon(), || server.members("jobs") == 0));
-    lone_lock(&server.url(), "jobs").try_acquire().unwrap();
+    patient_lock(&server.url(), "jobs").try_acquire().unwrap();
 }
 
 /// Returns the URL of a proxy that damages about one byte in two hundred of the replies.

@@ -162,7 +162,7 @@ fn many_waiters_with_short_timeouts_do_not_block_the_lock() {
 
 /// Waiters that give up leave a gap in the line. No later waiter has to wait for it.
 #[test]
-fn waiters_that_give_up_do_not_delay_later_waiters() {
+fn waiters_behind_many_that_have_given_up_are_served() {
     let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);

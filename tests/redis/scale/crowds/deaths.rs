@@ -9,7 +9,7 @@ use super::{NAME, held, meter};
 use crate::support::cut_off::Topology;
 use crate::support::proxy::{BOTH_WAYS, Direction};
 use crate::support::timing::at_most;
-use crate::support::worker::Worker;
+use crate::support::worker::{PATIENT, Worker};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, ms};
 
@@ -19,8 +19,7 @@ const WORST: Duration = Duration::from_millis(2_500);
 /// Starts processes one after the other. The first one holds the lock.
 fn queue(server: &Server, count: u64) -> Vec<Worker> {
     let come = |ahead| {
-        // A crash that is noticed only at the session's end takes minutes.
-        let mut worker = Worker::spawn_with(&server.url(), NAME, &["session_ms=300000"]);
+        let mut worker = Worker::spawn_with(&server.url(), NAME, PATIENT);
         worker.tell("x 60000");
         match ahead {
             0 => _ = worker.await_line("got x", LONG),

@@ -25,7 +25,7 @@ fn check_holder_answers(server: &Server, holder: &Lock) -> Duration {
 }
 
 #[test]
-fn a_thousand_acquires_at_once_join_quickly() {
+fn a_thousand_acquires_at_once_join_with_few_commands() {
     let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);
@@ -82,7 +82,7 @@ fn acquires_at_short_intervals_are_served_in_order() {
 }
 
 #[test]
-fn processes_that_start_together_join_quickly() {
+fn processes_that_start_together_join_with_few_commands() {
     const EACH: usize = 50;
     let server = Server::start();
     let mut meter = meter(&server);
