@@ -7,31 +7,51 @@ module Portalock
   class DoubtfulCopy
     # @param queried [Boolean] whether a query has loaded the record
     def initialize(record, queried:)
+      @record = record
       @attributes = record.instance_variable_get(:@attributes)
       @queried = queried
     end
 
-    # Gives a plain record from the primary all of the copy's attributes, if both have the same row. Otherwise it gets
-    # only the further columns, because any assigned value may be computed from the old row.
-    def complete(fresh)
+    # Loads the copy's row with a plain query. If that row is the same, the new record gets all of the copy's
+    # attributes. Otherwise it gets only the further columns, because an assigned value may come from the old row.
+    def refreshed
+      fresh = @record.class.unscoped { @record.send(:_find_record, nil) }
       own = fresh.instance_variable_get(:@attributes)
-      columns = fresh.class.column_names
-      names = @attributes.keys
-      outdated = (names & columns).any? { |name| differs?(own[name], @attributes[name]) }
-      names = (names - own.keys) | (selected(own) - columns) if outdated
-      names.each { |name| own[name] = @attributes[name] }
+      kept(own, fresh.class.column_names).each { |name| own[name] = @attributes[name] }
+      fresh
+    end
+
+    # Whether the current database has what a plain query needs. A view may exist only on the replica, or have no id.
+    def in_table?
+      model = @record.class
+      model.table_exists? && (Array(model.primary_key) - model.column_names).empty?
     end
 
     private
+
+    def kept(own, columns)
+      names = @attributes.keys
+      return names if (names & columns).all? { |name| same?(own[name], @attributes[name]) }
+
+      (names - own.keys) | (selected(own) - columns)
+    end
 
     # Returns the names that +find+ has selected. A cache can mix computed values into the query's row, and Rails drops
     # that row when a record forgets its changes. Then only the gaps of the plain record show those names.
     def selected(own)
       row = @attributes.instance_variable_get(:@values) if @queried
-      row ? row.keys : own.keys.select { |name| own[name].value_before_type_cast.nil? }
+      row ? row.keys : own.keys.select { |name| gap?(own[name]) }
     end
 
-    # Compares raw values, because the job may not have set the key yet that decrypts them.
-    def differs?(one, other) = one.original_value_for_database != other.original_value_for_database
+    def gap?(attribute)
+      attribute.is_a?(::ActiveModel::Attribute::UserProvidedDefault) || attribute.value_before_type_cast.nil?
+    end
+
+    # A cache may store a value in another form than the database.
+    def same?(one, other)
+      one.original_value_for_database == other.original_value_for_database || one.original_value == other.original_value
+    rescue StandardError
+      false # The job has not yet set the key that decrypts this value.
+    end
   end
 end

@@ -72,13 +72,14 @@ module Portalock
       keep(copy, "its shard is unknown")
     end
 
-    # Keeps the copy if only +find+ can load the record: its type has changed, its callbacks need a further column, or
-    # its table is not on the primary.
+    # Keeps the copy if only +find+ can load the record, for example because its callbacks need a further column.
     def check_at_primary(copy, log)
-      reload_unscoped(DoubtfulCopy.new(copy, queried: log.sources.any?))
-    rescue ::ActiveRecord::RecordNotFound, ::ActiveRecord::StatementInvalid, NameError => e
-      raise if e.is_a?(::ActiveRecord::StatementInvalid) && @record.class.table_exists?
+      doubtful = DoubtfulCopy.new(copy, queried: log.sources.any?)
+      return keep(copy, "the primary has no table with its id") unless doubtful.in_table?
 
+      fresh = doubtful.refreshed
+      reload_with { fresh }
+    rescue ::ActiveRecord::RecordNotFound, NameError, TypeError, ArgumentError => e
       keep(copy, "a plain query raises #{e.class}")
     end
 
@@ -100,10 +101,7 @@ module Portalock
       @shard if (!copy && log.pools == [@record.class.connection_pool]) || @shard.only?
     end
 
-    # @param copy [DoubtfulCopy, nil] the result of +find+, whose further columns a plain query would lack
-    def reload_unscoped(copy = nil)
-      reload_with { |query| @record.class.unscoped(&query).tap { |fresh| copy&.complete(fresh) } }
-    end
+    def reload_unscoped = reload_with { |query| @record.class.unscoped(&query) }
 
     # Calls the record's +reload+, with the block in place of the query. The object stays the same, so a callback that
     # has memoized the record sees the fresh values. A model that overrides +reload+ still resets what it has computed.
