@@ -14,17 +14,24 @@ module Portalock
 
     # Loads the copy's row with a plain query. If that row is the same, the new record gets all of the copy's
     # attributes. Otherwise it gets only the further columns, because an assigned value may come from the old row.
+    # @return [Object, nil] nil if the model's callbacks need what only +find+ selects or sets up
     def refreshed
       fresh = @record.class.unscoped { @record.send(:_find_record, nil) }
       own = fresh.instance_variable_get(:@attributes)
       kept(own, fresh.class.column_names).each { |name| own[name] = @attributes[name] }
       fresh
+    rescue StandardError => e
+      raise if e.is_a?(::ActiveRecord::StatementInvalid)
     end
 
-    # Whether the current database has what a plain query needs. A view may exist only on the replica, or have no id.
-    def in_table?
+    # Whether the copy's key names exactly one row of the current database. A view may exist only on the replica, or
+    # have no unique id. This runs no callback, so an error comes from the database.
+    def one_row?
       model = @record.class
-      model.table_exists? && (Array(model.primary_key) - model.column_names).empty?
+      key = Array(model.try(:query_constraints_list) || model.primary_key)
+      return false unless model.table_exists? && (key - model.column_names).empty?
+
+      model.unscoped.where(key.to_h { |name| [name, @attributes.fetch_value(name)] }).limit(2).count == 1
     end
 
     private

@@ -72,15 +72,10 @@ module Portalock
       keep(copy, "its shard is unknown")
     end
 
-    # Keeps the copy if only +find+ can load the record, for example because its callbacks need a further column.
     def check_at_primary(copy, log)
       doubtful = DoubtfulCopy.new(copy, queried: log.sources.any?)
-      return keep(copy, "the primary has no table with its id") unless doubtful.in_table?
-
-      fresh = doubtful.refreshed
-      reload_with { fresh }
-    rescue ::ActiveRecord::RecordNotFound, NameError, TypeError, ArgumentError => e
-      keep(copy, "a plain query raises #{e.class}")
+      fresh = doubtful.refreshed if doubtful.one_row?
+      fresh ? reload_with { fresh } : keep(copy, "no plain query can load it")
     end
 
     def keep(copy, why)
