@@ -8,20 +8,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use super::answers::Answers;
 use super::ask::{AT_ONCE, Observer};
 use super::ping::Reach;
 use super::reap::SuspectProbe;
 use super::silence::Candidate;
 use crate::base::error::Result;
-use crate::protocol::{Mode, Names, Suspect};
+use crate::protocol::{ForeignStanding, Mode, Names, Standing, Suspect};
 
 /// The least silence of a member that keeps nobody waiting, as far as the server's counts show.
 const WITHOUT_WAITER: Duration = Duration::from_secs(60);
 /// The time between two rounds grows with the locks, so that their share of the server does not.
 const REST_PER_LOCK: Duration = Duration::from_millis(5);
 const LEAST_REST: Duration = Duration::from_secs(3);
-/// How often the trials are heard in the time between two rounds.
+/// How often the trials are judged in the time between two rounds.
 const HEARINGS: u32 = 6;
+/// The time until a trial's ping is first repeated. It must not grow with the locks, or a member
+/// whose first pong was lost would get the next ping only when its time is over.
+const TICK: Duration = Duration::from_millis(500);
 /// How long a member has to answer the ping of a round, and the last one before its reap.
 const PATIENCE: Duration = Duration::from_secs(1);
 
@@ -39,16 +43,36 @@ pub struct ReapedConnection {
 struct Trial {
     names: Names,
     probe: SuspectProbe,
-    /// The latest repetition. Without these, a lost pong would leave a healthy member only the
-    /// short time of the last ping.
-    repeat: Option<SuspectProbe>,
-    hearings: u32,
+    /// The repetitions, in case a pong is lost. All stay open, because a distant member may answer
+    /// one only after the next was sent.
+    repeats: Vec<SuspectProbe>,
+    ticks: u32,
 }
 
 /// A lock with members on trial.
 struct Blocked {
     names: Names,
     silent: Vec<u64>,
+    /// The server counts only this library's readers as such.
+    foreign_readers: u64,
+}
+
+impl Blocked {
+    fn new(names: &Names, answers: &Answers, silent: &[Suspect]) -> Self {
+        let pongs = || answers.pongs.iter().map(|statement| &statement.pong);
+        let foreign_reader = Standing::Foreign(ForeignStanding::Shared);
+        let mut foreign_readers =
+            pongs().filter(|pong| pong.record.standing == foreign_reader).count();
+        // Beside a reader, a silent holder is a reader too.
+        if pongs().any(|pong| pong.holds == Some(Mode::Shared)) {
+            foreign_readers += silent.iter().filter(|one| !one.has_presence()).count();
+        }
+        Self {
+            names: names.clone(),
+            silent: silent.iter().map(|one| one.client).collect(),
+            foreign_readers: foreign_readers as u64,
+        }
+    }
 }
 
 pub(crate) struct Patrol<'a, 'b> {
@@ -102,12 +126,16 @@ impl<'a, 'b> Patrol<'a, 'b> {
         let mut on_trial = self.clients_on_trial();
         for ((names, answers), mut suspects) in open.into_iter().zip(answers).zip(members) {
             suspects.retain(|one| answers.misses(one));
-            let silent = suspects.iter().map(|one| one.client).collect();
-            self.blocked.insert(names.channel().into(), Blocked { names: names.clone(), silent });
+            self.blocked.insert(names.channel().into(), Blocked::new(names, &answers, &suspects));
             suspects.retain(|one| on_trial.insert(one.client));
             if !suspects.is_empty() {
                 let probe = self.probe(names, suspects)?;
-                self.trials.push(Trial { names: names.clone(), probe, repeat: None, hearings: 0 });
+                self.trials.push(Trial {
+                    names: names.clone(),
+                    probe,
+                    repeats: Vec::new(),
+                    ticks: 0,
+                });
             }
         }
         self.drop_suspects(|_| false);
@@ -120,9 +148,9 @@ impl<'a, 'b> Patrol<'a, 'b> {
             if !self.has_trials() {
                 return Ok(());
             }
-            self.listen(self.rest / HEARINGS)?;
-            self.drop_suspects(|_| false);
-            self.repeat_pings()?;
+            for _ in 0..(self.rest / HEARINGS).div_duration_f64(TICK).round() as u32 {
+                self.tick()?;
+            }
             let overdue = self.overdue()?;
             if !overdue.is_empty() {
                 self.reap(&overdue, report)?;
@@ -154,20 +182,18 @@ impl<'a, 'b> Patrol<'a, 'b> {
         Ok(probe)
     }
 
-    fn repeat_pings(&mut self) -> Result<()> {
+    /// Listens for one tick, and repeats the pings that are due then.
+    fn tick(&mut self) -> Result<()> {
+        self.listen(TICK)?;
+        self.drop_suspects(|_| false);
         for at in 0..self.trials.len() {
             let trial = &mut self.trials[at];
-            trial.hearings += 1;
-            if !trial.hearings.is_power_of_two() {
-                continue;
-            }
-            let names = trial.names.clone();
-            let suspects = trial.probe.suspects.clone();
-            let repeat = self.probe(&names, suspects)?;
-            if let Some(earlier) = self.trials[at].repeat.replace(repeat) {
-                // A time in which messages were lost must not count as the member's silence.
-                self.observer.check_echo(&earlier)?;
-                self.observer.close(earlier.ping);
+            trial.ticks += 1;
+            if trial.ticks.is_power_of_two() {
+                let names = trial.names.clone();
+                let suspects = trial.probe.suspects.clone();
+                let repeat = self.probe(&names, suspects)?;
+                self.trials[at].repeats.push(repeat);
             }
         }
         self.listen(Duration::ZERO)
@@ -179,8 +205,8 @@ impl<'a, 'b> Patrol<'a, 'b> {
 
     /// Ends the trials of the connections that have answered, and of those that `is_done` selects.
     fn drop_suspects(&mut self, is_done: impl Fn(u64) -> bool) {
-        self.trials.retain_mut(|Trial { probe, repeat, .. }| {
-            let pings = repeat.iter().map(|repeat| repeat.ping).chain([probe.ping]);
+        self.trials.retain_mut(|Trial { probe, repeats, .. }| {
+            let pings = repeats.iter().map(|repeat| repeat.ping).chain([probe.ping]);
             for ping in pings.clone() {
                 let answers = self.observer.pings.answers(ping);
                 let is_silent = |one: &Suspect| !answers.is_delivered() || answers.misses(one);
@@ -249,9 +275,9 @@ impl<'a, 'b> Patrol<'a, 'b> {
                     commands.count_as_question(names.line());
                 });
             }
-            for Blocked { silent, .. } in batch {
+            for Blocked { silent, foreign_readers, .. } in batch {
                 let members = self.observer.count()?;
-                let readers = self.observer.count()?;
+                let readers = self.observer.count()? + foreign_readers;
                 let in_line = self.observer.count()?;
                 // Readers do not wait for each other.
                 if in_line > 0 || members > readers.max(silent.len() as u64) {
@@ -285,12 +311,12 @@ impl<'a, 'b> Patrol<'a, 'b> {
         self.listen(PATIENCE)?;
         let connections = self.observer.connections(&Vec::from_iter(&locks))?;
         self.drop_suspects(|_| false);
-        for repeat in self.trials.iter().filter_map(|trial| trial.repeat.as_ref()) {
-            self.observer.check_echo(repeat)?;
+        // A time in which messages were lost must not count as a member's silence.
+        for probe in self.trials.iter().flat_map(|trial| &trial.repeats).chain(&probes) {
+            self.observer.check_echo(probe)?;
         }
         let mut silent = BTreeSet::new();
         for (probe, members) in probes.iter().zip(&connections.members) {
-            self.observer.check_echo(probe)?;
             let answers = self.observer.close(probe.ping);
             let is_silent = |one: &&Suspect| answers.misses(one) && members.contains(one);
             silent.extend(probe.suspects.iter().filter(is_silent).map(|one| one.client));

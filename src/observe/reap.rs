@@ -133,7 +133,7 @@ impl Observer<'_> {
             return Ok(());
         }
         let text = "it is unclear who is silent, because this client's own messages do not come \
-                    back; a proxy may drop them";
+                    back; a proxy may drop them, or the user may not publish them";
         Err(Error::new(Status::Unclear, text))
     }
 

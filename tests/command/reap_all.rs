@@ -173,6 +173,53 @@ fn a_holder_whose_pongs_are_lost_is_asked_again_long_before_its_time_is_over() {
     assert_eq!(server.members("jobs"), 1);
 }
 
+/// Subscribes as a member of portalocker does.
+fn foreign_member(server: &Server, id: u8) -> redis::Connection {
+    let mut member = server.connection();
+    let name = format!("jobs-lock-{id:032x}");
+    redis::cmd("CLIENT").arg(("SETNAME", name)).exec(&mut member).unwrap();
+    redis::cmd("SUBSCRIBE").arg("jobs").exec(&mut member).unwrap();
+    member.set_read_timeout(Some(LONG)).unwrap();
+    member
+}
+
+/// Waits for the next ping, and returns its response channel.
+fn next_ping(member: &mut redis::Connection) -> String {
+    let message = redis::Msg::from_value(&member.recv_response().unwrap()).unwrap();
+    let ping: serde_json::Value = serde_json::from_slice(message.get_payload_bytes()).unwrap();
+    ping["response_channel"].as_str().unwrap().to_owned()
+}
+
+fn answer_as_reader(server: &Server, channel: &str, id: u8) {
+    let pong = format!(r#"{{"holder_id":"{id:032x}","mode":"shared","protocol":1}}"#);
+    server.run::<u64>(&["PUBLISH", channel, &pong]);
+}
+
+#[test]
+fn a_pong_counts_although_its_ping_was_repeated_since() {
+    let server = Server::start();
+    let mut member = foreign_member(&server, 1);
+    let reaper = command(&server.url(), "reap --all --timeout 1h").start();
+    // The pings of the round and of the trial, and three repetitions.
+    let pings = [(); 5].map(|()| next_ping(&mut member));
+    answer_as_reader(&server, &pings[2], 1);
+    assert_eq!(reaper.wait().code(), 0);
+    assert_eq!(server.members("jobs"), 1);
+}
+
+#[test]
+fn a_reader_of_portalocker_is_no_waiter_for_a_silent_one() {
+    let server = Server::start();
+    let _silent = foreign_member(&server, 1);
+    let mut reader = foreign_member(&server, 2);
+    let _reaper = command(&server.url(), "reap --all --timeout 1").start();
+    // The last of these comes 8 s after the start of the trial.
+    for _ in 0..7 {
+        answer_as_reader(&server, &next_ping(&mut reader), 2);
+    }
+    assert_eq!(server.members("jobs"), 2);
+}
+
 #[test]
 fn a_user_without_the_right_is_refused_and_told_of_the_remedy() {
     needs!(ChannelRules);
