@@ -21,7 +21,8 @@ module Portalock
       kept(own, fresh.class.column_names).each { |name| own[name] = @attributes[name] }
       fresh
     rescue StandardError => e
-      raise if e.is_a?(::ActiveRecord::StatementInvalid)
+      # The subclasses stand for timeouts and lost connections, which a retry of the job can get past.
+      raise if e.class < ::ActiveRecord::StatementInvalid
     end
 
     # Whether the copy's key names exactly one row of the current database. A view may exist only on the replica, or

@@ -37,7 +37,7 @@ module Portalock
     attr_reader :sources
 
     def initialize(model)
-      @table = model.table_name
+      @model = model
       @pools = []
       @sources = []
     end
@@ -54,11 +54,20 @@ module Portalock
     def empty? = pools.empty? && sources.empty?
 
     def add(name, payload)
-      return @pools |= [payload[:connection]&.pool] if name == "sql.active_record"
+      return add_query(payload) if name == "sql.active_record"
 
       # Compare the tables, because +find+ may query through a parent class or a subclass.
       loaded = payload[:class_name]&.safe_constantize
-      @sources << Shard.new(loaded) if loaded&.table_name == @table
+      @sources << Shard.new(loaded) if loaded&.table_name == @model.table_name
+    end
+
+    private
+
+    def add_query(payload)
+      @pools |= [payload[:connection]&.pool]
+      # Of a load through a join, Rails reports only the first model. The aliases of the columns show the others.
+      joined = payload[:sql].to_s.scrub.match?(/\b#{Regexp.escape(@model.table_name)}\W+\w+\W+AS t\d+_r0\b/)
+      @sources << Shard.new(@model) if joined
     end
   end
 end
