@@ -50,12 +50,12 @@ impl Leftovers {
     /// The error with which the server has refused to end this lock's subscriptions. `None` if no
     /// such subscriptions are left.
     pub(super) fn refusal_of(&self, names: &Names) -> Option<&Error> {
-        self.locks.get(names.channel()).map(|leftover| &leftover.why)
+        self.locks.get(key_of(names)).map(|leftover| &leftover.why)
     }
 
     pub(super) fn add(&mut self, leave: &RefusedLeave, now: Instant) {
         let names = &leave.owner.names;
-        let leftover = self.locks.entry(names.channel().into()).or_insert_with(|| Leftover {
+        let leftover = self.locks.entry(key_of(names).into()).or_insert_with(|| Leftover {
             names: names.clone(),
             why: leave.why.clone(),
             channels: BTreeSet::new(),
@@ -102,13 +102,19 @@ impl Leftovers {
     /// a refusal. Returns the serial numbers of the memberships that have waited for this
     /// confirmation.
     pub(super) fn left(&mut self, names: &Names, now: Instant) -> Vec<u64> {
-        let Some(leftover) = self.locks.get_mut(names.channel()) else { return Vec::new() };
+        let Some(leftover) = self.locks.get_mut(key_of(names)) else { return Vec::new() };
         let serials = leftover.in_flight.take().unwrap_or_default();
         if leftover.channels.is_empty() {
-            self.locks.remove(names.channel());
+            self.locks.remove(key_of(names));
         } else {
             self.repeat_at.get_or_insert(now);
         }
         serials
     }
+}
+
+/// Keeps the leaves of a scout apart from those of its lock's members. No lock has the name of an
+/// events channel.
+fn key_of(names: &Names) -> &str {
+    if names.is_of_scout() { names.events() } else { names.channel() }
 }

@@ -234,7 +234,7 @@ fn a_busy_semaphore_gets_back_a_permit_although_the_server_takes_no_further_conn
 }
 
 #[test]
-fn a_scout_on_the_connection_of_the_locks_gives_way_to_a_request() {
+fn a_scout_on_the_connection_of_the_locks_runs_beside_a_request() {
     let server = Server::start();
     let mut holder = stopped_holder(&server, "jobs", &["session_ms=300000"]);
     let rival = lock(&sharing_client(&server.url()), "jobs");
@@ -249,9 +249,12 @@ fn a_scout_on_the_connection_of_the_locks_gives_way_to_a_request() {
         wait_until(LONG, || !ask_briefly(&rival) && wait_until(ms(1_000), || count(&scouts) == 1))
     );
     rival.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
-    // By itself, the scout would stay for ten more seconds.
-    assert!(wait_until(ms(5_000), || count("jobs") == 2 && count(&scouts) == 0));
+    assert!(wait_until(LONG, || count("jobs") == 2 && count(&scouts) == 1));
     assert!(!rival.is_held());
     holder.kill();
     assert!(wait_until(LONG, || rival.is_held()));
+    rival.release_wait(LONG).unwrap();
+    let mut channels = redis::cmd("PUBSUB");
+    channels.arg(("CHANNELS", "jobs*"));
+    assert!(wait_until(LONG, || channels.query::<Vec<String>>(&mut admin).unwrap().is_empty()));
 }

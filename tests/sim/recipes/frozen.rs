@@ -128,6 +128,13 @@ fn all_short_requests_pass_a_frozen_holder_in_a_cluster() {
     assert_all_pass(&[1, 2], |plan| plan.is_cluster = true);
 }
 
+#[test]
+fn all_short_requests_on_shared_connections_pass_a_frozen_holder_at_a_full_server() {
+    assert_all_pass(&[1, 2], |plan| {
+        plan.is_full = plan.shares;
+    });
+}
+
 fn sparse_cancels_until(end: Moment, kind: Kind) -> Plan {
     Plan { end, ..Cell { kind, shares: true, end: End::Cancel, is_flood: false }.plan(1, 50 * MS) }
 }
