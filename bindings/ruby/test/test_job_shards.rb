@@ -32,6 +32,10 @@ class JobShardsTest < JobsCase
     assert_equal "4000", seen("DemandingAccount, look_up: :default")
   end
 
+  def test_a_load_through_a_join_is_fresh
+    assert_equal "5001", seen("JoinedAccount, look_up: :default")
+  end
+
   def test_neither_a_further_load_nor_an_unreported_one_spoils_a_fresh_record
     %w[ComparingAccount RawAccount EnumeratingAccount].each do |model|
       assert_equal "101", seen("#{model}, look_up: :default"), model

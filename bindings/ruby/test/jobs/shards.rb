@@ -111,6 +111,16 @@ class AssigningAccount < RawAccount
   def total = super + bonus
 end
 
+# The first model of a join.
+class Slug < Sharded
+  belongs_to :account, class_name: "JoinedAccount"
+end
+
+# A model that its +find+ loads through a join, on shard two.
+class JoinedAccount < Account
+  def self.find(id) = on(:two) { Slug.eager_load(:account).find_by!(account: { id: }).account }
+end
+
 # A model whose +find+ queries in another fiber.
 class EnumeratingAccount < Account
   def self.find(id) = where(id:).find_each.next
@@ -129,6 +139,7 @@ end
 
 %i[default two].each { |shard| on(shard) { Account.connection.create_table(:accounts) { _1.integer(:balance) } } }
 on(:two) { Account.create!(id: 1, balance: 4000) && Account.connection.execute("VACUUM INTO 'copy.sqlite3'") }
+on(:two) { Slug.connection.create_table(:slugs) { _1.integer(:account_id) } && Slug.create!(account_id: 1) }
 
 # Returns the balance of the account that the key's proc has memoized. That proc also plays the previous holder of the
 # lock: it adds 1 to both accounts between Active Job's look-up and the grant.

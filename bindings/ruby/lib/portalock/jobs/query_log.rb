@@ -40,6 +40,7 @@ module Portalock
       @model = model
       @pools = []
       @sources = []
+      @joined = false
     end
 
     # Yields, and records the block's queries.
@@ -54,20 +55,26 @@ module Portalock
     def empty? = pools.empty? && sources.empty?
 
     def add(name, payload)
-      return add_query(payload) if name == "sql.active_record"
-
-      # Compare the tables, because +find+ may query through a parent class or a subclass.
-      loaded = payload[:class_name]&.safe_constantize
-      @sources << Shard.new(loaded) if loaded&.table_name == @model.table_name
+      if name == "sql.active_record"
+        @pools |= [payload[:connection]&.pool]
+        @joined ||= joins_model?(payload[:sql].to_s.scrub)
+      else
+        add_load(payload[:class_name]&.safe_constantize) unless payload[:record_count]&.zero?
+        @joined = false
+      end
     end
 
     private
 
-    def add_query(payload)
-      @pools |= [payload[:connection]&.pool]
-      # Of a load through a join, Rails reports only the first model. The aliases of the columns show the others.
-      joined = payload[:sql].to_s.scrub.match?(/\b#{Regexp.escape(@model.table_name)}\W+\w+\W+AS t\d+_r0\b/)
-      @sources << Shard.new(@model) if joined
+    # Compares the tables, because +find+ may query through a parent class or a subclass.
+    def add_load(loaded)
+      @sources << Shard.new(loaded) if loaded && (@joined || loaded.table_name == @model.table_name)
+    end
+
+    # Of a load through a join, Rails reports only the first model. It gives the others' columns numbered aliases.
+    def joins_model?(sql)
+      table = Regexp.escape(@model.table_name.split(".").last)
+      sql.match?(/ AS t1_r0\b.* JOIN \S*\b#{table}\b/m)
     end
   end
 end
