@@ -198,15 +198,28 @@ impl<'a> Observer<'a> {
         locks: &[(&Names, Reach)],
         patience: Duration,
     ) -> Result<Vec<Answers>> {
+        self.ping_by(UNANSWERED, locks, patience)
+    }
+
+    /// Like [`ping_all`](Self::ping_all), but sends no further batch while `most` pings are open
+    /// and answers keep coming.
+    pub(super) fn ping_by(
+        &mut self,
+        most: usize,
+        locks: &[(&Names, Reach)],
+        patience: Duration,
+    ) -> Result<Vec<Answers>> {
         let mut all: Vec<_> = locks.iter().map(|_| Answers::default()).collect();
         // For each open ping, the index of its lock in `locks` and `all`.
         let mut open = BTreeMap::new();
         let mut unsent = locks.iter().enumerate();
-        let (limit, mut window, mut until) = (self.time_left(), UNANSWERED, self.now());
+        let limit = self.time_left();
+        let mut window = most;
+        let mut until = self.now();
         while unsent.len() + open.len() > 0 {
             if unsent.len() > 0 && !self.pings.awaits_server() && open.len() < window {
                 self.allow(limit);
-                for (at, (names, reach)) in unsent.by_ref().take(AT_ONCE) {
+                for (at, (names, reach)) in unsent.by_ref().take(AT_ONCE.min(most)) {
                     open.insert(self.ping(names, *reach), at);
                 }
             }
@@ -220,7 +233,7 @@ impl<'a> Observer<'a> {
                         // Answers are coming again, so shrink `window`, the limit on open pings, if
                         // it was enlarged below. Otherwise a member that was only slow would be
                         // flooded with pings.
-                        window = window.min(open.len() + UNANSWERED);
+                        window = window.min(open.len() + most);
                     }
                 }
                 Some(_) => {}

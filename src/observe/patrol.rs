@@ -28,6 +28,9 @@ const HEARINGS: u32 = 6;
 const TICK: Duration = Duration::from_millis(500);
 /// How long a member has to answer the ping of a round, and the last one before its reap.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How many pings of a round await their answers. With more, the pongs of a holder with many locks
+/// and a narrow link would delay its health checks until it gives its locks up.
+const OPEN_PINGS: usize = 64;
 
 /// A connection that a patrol has ended. Only the `portalock` command uses this.
 #[doc(hidden)]
@@ -47,6 +50,8 @@ struct Trial {
     /// one only after the next was sent.
     repeats: Vec<SuspectProbe>,
     ticks: u32,
+    /// For how long the patrol has listened, without the stalls of the server or of itself.
+    heard_for: Duration,
 }
 
 /// A lock with members on trial.
@@ -115,7 +120,7 @@ impl<'a, 'b> Patrol<'a, 'b> {
         let unblocked = locks.iter().filter(|names| !self.blocked.contains_key(names.channel()));
         let pings = Vec::from_iter(unblocked.map(|names| (names, Reach::Channel)));
         self.allow_step();
-        let all = self.observer.ping_all(&pings, PATIENCE)?;
+        let all = self.observer.ping_by(OPEN_PINGS, &pings, PATIENCE)?;
         let all = pings.iter().map(|(names, _)| *names).zip(all);
         let (open, answers): (Vec<_>, Vec<_>) = all.filter(|(_, one)| !one.is_complete()).unzip();
         if open.is_empty() {
@@ -135,6 +140,7 @@ impl<'a, 'b> Patrol<'a, 'b> {
                     probe,
                     repeats: Vec::new(),
                     ticks: 0,
+                    heard_for: Duration::ZERO,
                 });
             }
         }
@@ -184,11 +190,19 @@ impl<'a, 'b> Patrol<'a, 'b> {
 
     /// Listens for one tick, and repeats the pings that are due then.
     fn tick(&mut self) -> Result<()> {
+        let begun = self.observer.now();
         self.listen(TICK)?;
+        if let Some(Trial { names, .. }) = self.trials.first() {
+            // Any reply will do. Without one, the ticks would go on while the server stalls.
+            self.observer.send(names, |commands| commands.count_as_question(names.line()));
+            self.observer.count()?;
+        }
+        let took = (self.observer.now() - begun).min(TICK * 3 / 2);
         self.drop_suspects(|_| false);
         for at in 0..self.trials.len() {
             let trial = &mut self.trials[at];
             trial.ticks += 1;
+            trial.heard_for += took;
             if trial.ticks.is_power_of_two() {
                 let names = trial.names.clone();
                 let suspects = trial.probe.suspects.clone();
@@ -246,10 +260,11 @@ impl<'a, 'b> Patrol<'a, 'b> {
     fn overdue(&mut self) -> Result<BTreeMap<u64, Instant>> {
         let now = self.observer.now();
         let mut overdue = BTreeMap::new();
-        for Trial { probe, .. } in &self.trials {
+        for Trial { probe, heard_for, .. } in &self.trials {
             let since = self.observer.pings.answers(probe.ping).delivered_at.unwrap_or(now);
             for suspect in &probe.suspects {
-                if since + suspect.allowed_silence().max(self.least_silence) <= now {
+                let allowed = suspect.allowed_silence().max(self.least_silence);
+                if since + allowed <= now && allowed <= *heard_for {
                     self.observer.check_echo(probe)?;
                     overdue.insert(suspect.client, since);
                 }

@@ -208,6 +208,26 @@ fn a_pong_counts_although_its_ping_was_repeated_since() {
 }
 
 #[test]
+fn a_stall_of_the_server_is_not_taken_for_the_silence_of_a_member() {
+    let server = Server::start();
+    let mut member = foreign_member(&server, 1);
+    let mut waiter = server.connection();
+    redis::cmd("SUBSCRIBE").arg("jobs").exec(&mut waiter).unwrap();
+    let reaper = command(&server.url(), "reap --all").start();
+    // The pings of the round and of the trial, and the first repetition.
+    let pings = [(); 3].map(|()| next_ping(&mut member));
+    server.stop();
+    std::thread::sleep(Duration::from_secs(5));
+    server.cont();
+    // If the stall counted, only one repetition and the last ping would follow.
+    for _ in 0..3 {
+        next_ping(&mut member);
+    }
+    answer_as_reader(&server, &pings[1], 1);
+    assert_eq!(reaper.wait().code(), 0);
+}
+
+#[test]
 fn a_reader_of_portalocker_is_no_waiter_for_a_silent_one() {
     let server = Server::start();
     let _silent = foreign_member(&server, 1);
