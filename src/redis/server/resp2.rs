@@ -139,6 +139,11 @@ impl<T: Transport> CommandSocket<T> {
         self.waves.iter().any(|wave| !wave.unsent.is_empty())
     }
 
+    /// The labels of the unsent commands.
+    pub(super) fn labels(&self) -> impl Iterator<Item = &Label> {
+        self.waves.iter().flat_map(|wave| &wave.unsent).map(|step| &step.batch.label)
+    }
+
     /// Whether new commands of this lane would have to wait for earlier ones that are not sent yet.
     pub(super) fn has_unsent_in(&self, lane: &Lane) -> bool {
         self.last_wave_of(lane).is_some()

@@ -41,6 +41,10 @@ impl SendQueue {
         self.order.is_empty()
     }
 
+    pub(super) fn labels(&self) -> impl Iterator<Item = &Label> {
+        self.lanes.values().flat_map(|(_, all)| all).map(|unsent| &unsent.label)
+    }
+
     /// Whether new commands of any priority can be sent at once.
     pub(super) fn has_room(&self) -> bool {
         self.is_empty() && self.in_flight < WINDOW
@@ -106,7 +110,13 @@ mod tests {
     use crate::redis::resp::Commands;
 
     fn push(queue: &mut SendQueue, lane: u64, priority: Priority) {
-        let label = Label { owner: None, priority, queued: Uptime::ZERO, next_pong: 0 };
+        let label = Label {
+            owner: None,
+            is_of_request: true,
+            priority,
+            queued: Uptime::ZERO,
+            next_pong: 0,
+        };
         queue.push(Lane::Inquiry(lane), Unsent { label, commands: Commands::default() });
     }
 

@@ -233,28 +233,53 @@ fn a_busy_semaphore_gets_back_a_permit_although_the_server_takes_no_further_conn
     bystander.release().unwrap();
 }
 
+fn subscribers(admin: &mut redis::Connection, channel: &str) -> u64 {
+    redis::cmd("PUBSUB").arg(("NUMSUB", channel)).query::<(String, u64)>(admin).unwrap().1
+}
+
+/// Lets the client of `rival` send a scout to `jobs` while the server takes no further connection.
+fn await_guest(server: &Server, rival: &Lock) -> redis::Connection {
+    assert_eq!(rival.acquire(wait(1_000)).unwrap_err().status(), Status::Timeout);
+    let mut admin = fill(server);
+    let scouts = channel_of_scouts("jobs");
+    assert!(wait_until(LONG, || !ask_briefly(rival) && subscribers(&mut admin, &scouts) == 1));
+    admin
+}
+
 #[test]
 fn a_scout_on_the_connection_of_the_locks_runs_beside_a_request() {
     let server = Server::start();
     let mut holder = stopped_holder(&server, "jobs", &["session_ms=300000"]);
     let rival = lock(&sharing_client(&server.url()), "jobs");
-    assert_eq!(rival.acquire(wait(1_000)).unwrap_err().status(), Status::Timeout);
-    let mut admin = fill(&server);
-    let mut count = |channel: &str| {
-        let mut count = redis::cmd("PUBSUB");
-        count.arg(("NUMSUB", channel)).query::<(String, u64)>(&mut admin).unwrap().1
-    };
-    let scouts = channel_of_scouts("jobs");
-    assert!(
-        wait_until(LONG, || !ask_briefly(&rival) && wait_until(ms(1_000), || count(&scouts) == 1))
-    );
+    let admin = &mut await_guest(&server, &rival);
     rival.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
-    assert!(wait_until(LONG, || count("jobs") == 2 && count(&scouts) == 1));
+    assert!(wait_until(LONG, || subscribers(admin, "jobs") == 2));
+    assert_eq!(subscribers(admin, &channel_of_scouts("jobs")), 1);
     assert!(!rival.is_held());
     holder.kill();
     assert!(wait_until(LONG, || rival.is_held()));
     rival.release_wait(LONG).unwrap();
     let mut channels = redis::cmd("PUBSUB");
     channels.arg(("CHANNELS", "jobs*"));
-    assert!(wait_until(LONG, || channels.query::<Vec<String>>(&mut admin).unwrap().is_empty()));
+    assert!(wait_until(LONG, || channels.query::<Vec<String>>(admin).unwrap().is_empty()));
+}
+
+#[test]
+fn a_flush_waits_for_a_release_but_not_for_a_scout_on_the_same_connection() {
+    let server = Server::start();
+    let _holder = stopped_holder(&server, "jobs", &["session_ms=300000"]);
+    let proxy = Proxy::before(server.port());
+    let client = sharing_client(&format!("{}?dial_timeout=300s", proxy.url()));
+    let mut options = LockOptions::new();
+    options.session_timeout(ms(300_000)).unwrap();
+    let [rival, other] = ["jobs", "other"].map(|name| client.lock(name, options.clone()).unwrap());
+    other.acquire(Wait::For(LONG)).unwrap();
+    let _admin = await_guest(&server, &rival);
+    client.flush(LONG).unwrap();
+    proxy.hold();
+    // The scout counts the members several times meanwhile.
+    std::thread::sleep(ms(500));
+    client.flush(LONG).unwrap();
+    drop(other);
+    assert_eq!(client.flush(ms(200)).unwrap_err().status(), Status::Timeout);
 }
