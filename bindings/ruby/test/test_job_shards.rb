@@ -37,7 +37,7 @@ class JobShardsTest < JobsCase
   end
 
   def test_neither_a_further_load_nor_an_unreported_one_spoils_a_fresh_record
-    %w[ComparingAccount RawAccount EnumeratingAccount].each do |model|
+    %w[ComparingAccount RawAccount EnumeratingAccount RenamedAccount].each do |model|
       assert_equal "101", seen("#{model}, look_up: :default"), model
     end
   end

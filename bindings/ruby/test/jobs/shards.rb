@@ -111,6 +111,13 @@ class AssigningAccount < RawAccount
   def total = super + bonus
 end
 
+# A model that asks the database for its table, as while that is renamed.
+class RenamedAccount < Account
+  def self.table_name = connection.table_exists?(:customers) ? :customers : :accounts
+
+  def self.find(id) = super(id.to_i)
+end
+
 # The first model of a join.
 class Slug < Sharded
   belongs_to :account, class_name: "JoinedAccount"

@@ -15,7 +15,13 @@ module Portalock
     module Subscriber
       def self.start(_name, _id, _payload) = nil
 
-      def self.finish(name, _id, payload) = QueryLog.current&.add(name, payload)
+      def self.finish(name, _id, payload)
+        log = QueryLog.current or return
+        QueryLog.current = nil # The log asks models for their tables, which can take a query.
+        log.add(name, payload)
+      ensure
+        QueryLog.current = log if log
+      end
     end
     # With two subscriptions, the second one stays if an application removes all listeners for SQL.
     ::ActiveSupport::Notifications.subscribe("sql.active_record", Subscriber)
@@ -37,7 +43,7 @@ module Portalock
     attr_reader :sources
 
     def initialize(model)
-      @model = model
+      @table = model.table_name.to_s
       @pools = []
       @sources = []
       @joined = false
@@ -68,12 +74,12 @@ module Portalock
 
     # Compares the tables, because +find+ may query through a parent class or a subclass.
     def add_load(loaded)
-      @sources << Shard.new(loaded) if loaded && (@joined || loaded.table_name == @model.table_name)
+      @sources << Shard.new(loaded) if loaded && (@joined || loaded.table_name.to_s == @table)
     end
 
     # Of a load through a join, Rails reports only the first model. It gives the others' columns numbered aliases.
     def joins_model?(sql)
-      table = Regexp.escape(@model.table_name.split(".").last)
+      table = Regexp.escape(@table.split(".").last)
       sql.match?(/ AS t1_r0\b.* JOIN \S*\b#{table}\b/m)
     end
   end
