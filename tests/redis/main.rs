@@ -93,7 +93,7 @@ fn status<T>(result: Result<T>) -> Status {
 }
 
 /// When a waiter gets past a silent member with default options: after its session timeout and its
-/// grace, and within 6 s and the slack for a busy machine.
+/// grace. The manual allows 3 s more for a waiter that has never heard from that member.
 const PASSED: std::ops::Range<Duration> = ms(4_500)..ms(8_500);
 
 /// Returns a lock whose first health check comes after 5 s at the earliest.

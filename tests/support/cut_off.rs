@@ -309,7 +309,11 @@ impl<'a> Topology<'a> {
             let (_holder, network) = self.holder(kind, name);
             thread::scope(|scope| {
                 let waiting = scope.spawn(|| granted(&next));
-                self.await_waiter(name);
+                // The waiter has to have had its pong. `Server::await_answers` says why each
+                // further question proves one step towards that.
+                for _ in 0..5 {
+                    self.await_waiter(name);
+                }
                 network.silence(BOTH_WAYS);
                 let since = Instant::now();
                 let took = waiting.join().unwrap() - since;

@@ -533,7 +533,9 @@ fn a_stopped_holder_on_a_shared_connection_is_reaped() {
     let lock = lock(&client, "stopped");
     let begun = Instant::now();
     lock.acquire(Wait::For(LONG)).unwrap();
-    assert!((ms(900)..at_most(ms(6_000))).contains(&begun.elapsed()), "{:?}", begun.elapsed());
+    // The waiter has time to spare, and has never heard from the holder. So it may look later.
+    let took = begun.elapsed();
+    assert!((crate::PASSED.start..at_most(crate::PASSED.end)).contains(&took), "{took:?}");
     holder.cont();
     holder.await_line("lost", LONG);
     holder.expect("x 100", "Timeout");

@@ -31,7 +31,7 @@ fn a_stopped_holder_is_reaped_only_after_its_time_and_told_later() {
     // holder is stopped.
     let rows: [(&[&str], _, _, _); 6] = [
         (&[], Comes::After("x 20000"), (PASSED.start, PASSED.end), 0),
-        (&[], Comes::JustBefore, (ms(0), ms(6_000)), 10_000),
+        (&[], Comes::JustBefore, (ms(0), PASSED.end), 10_000),
         (&["unavailable_ms=200"], Comes::After("try"), (ms(200), ms(2_200)), 0),
         (&["unavailable_ms=200"], Comes::Before, (ms(200), ms(2_400)), 0),
         (&["unavailable_ms=1000"], Comes::After("try"), (ms(1_000), ms(3_000)), 0),
