@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use portalock::protocol::Names;
 
@@ -13,6 +14,9 @@ use super::{Server, listener};
 
 /// The reply to the `ECHO` that follows each command, because some commands have no reply.
 const END: &[u8] = b"$7\r\nthe-end\r\n";
+
+/// Enough for several hand-overs, and too short for a reap.
+const HICCUP: Duration = Duration::from_millis(300);
 
 /// What the proxy claims to be.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -24,22 +28,30 @@ pub enum Front {
 pub struct Shards {
     pub servers: [Server; 2],
     pub url: String,
+    pub state: Arc<ProxyState>,
+}
+
+/// What all connections of the proxy share.
+#[derive(Default)]
+pub struct ProxyState {
     /// The commands with several slots, and the scripts without one.
-    pub strays: Arc<Mutex<BTreeSet<String>>>,
+    pub strays: Mutex<BTreeSet<String>>,
+    /// The first client that unsubscribes from this channel has the rest of its pipeline delayed.
+    pub hiccup_after: Mutex<Option<String>>,
 }
 
 impl Shards {
     pub fn start(front: Front) -> Self {
         let servers = [Server::start(), Server::start()];
         let ports = servers.each_ref().map(Server::port);
-        let strays = Arc::<Mutex<BTreeSet<String>>>::default();
-        let noted = strays.clone();
+        let state = Arc::<ProxyState>::default();
+        let shared = state.clone();
         let port = listener::accept("127.0.0.1", move |stream| {
-            let strays = noted.clone();
-            std::thread::spawn(move || Relay::open(&stream, front, ports, strays)?.serve(&stream));
+            let state = shared.clone();
+            std::thread::spawn(move || Relay::open(&stream, front, ports, state)?.serve(&stream));
         });
         let scheme = if front == Front::Cluster { "redis-cluster" } else { "redis" };
-        Self { servers, url: format!("{scheme}://127.0.0.1:{port}"), strays }
+        Self { servers, url: format!("{scheme}://127.0.0.1:{port}"), state }
     }
 }
 
@@ -50,7 +62,7 @@ struct Relay {
     ports: [u16; 2],
     shards: Vec<TcpStream>,
     ends: Receiver<()>,
-    strays: Arc<Mutex<BTreeSet<String>>>,
+    state: Arc<ProxyState>,
 }
 
 impl Relay {
@@ -58,7 +70,7 @@ impl Relay {
         stream: &TcpStream,
         front: Front,
         ports: [u16; 2],
-        strays: Arc<Mutex<BTreeSet<String>>>,
+        state: Arc<ProxyState>,
     ) -> Option<Self> {
         stream.set_nodelay(true).ok()?;
         let client = Arc::new(Mutex::new(stream.try_clone().ok()?));
@@ -82,7 +94,7 @@ impl Relay {
                 }
             });
         }
-        Some(Self { client, front, ports, shards, ends, strays })
+        Some(Self { client, front, ports, shards, ends, state })
     }
 
     fn serve(self, stream: &TcpStream) -> Option<()> {
@@ -95,7 +107,7 @@ impl Relay {
             let words = Vec::from_iter(words.iter().map(String::as_str));
             let slots = slots_of(&words);
             if slots.len() > 1 || slots.is_empty() && words[0].starts_with("EVAL") {
-                self.strays.lock().unwrap().insert(format!("{:.200}", words.join(" ")));
+                self.state.strays.lock().unwrap().insert(format!("{:.200}", words.join(" ")));
             }
             if slots.len() > 1 {
                 self.reply("-CROSSSLOT Keys in request don't hash to the same slot\r\n")?;
@@ -106,7 +118,16 @@ impl Relay {
                 shard.write_all(&[&frame, &b"ECHO the-end\r\n"[..]].concat()).ok()?;
                 self.ends.recv().ok()?;
             }
+            if self.takes_hiccup(&words) {
+                std::thread::sleep(HICCUP);
+            }
         }
+    }
+
+    fn takes_hiccup(&self, words: &[&str]) -> bool {
+        let mut awaited = self.state.hiccup_after.lock().unwrap();
+        words[0].ends_with("UNSUBSCRIBE")
+            && awaited.take_if(|channel| words.contains(&channel.as_str())).is_some()
     }
 
     fn reply(&self, text: &str) -> Option<()> {

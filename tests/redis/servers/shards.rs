@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use portalock::protocol::{Names, Ticket};
 use portalock::{LockOptions, Mode, Severity, Status, TimeLimit, Wait};
 
 use crate::support::locks::problems;
@@ -15,7 +16,7 @@ fn behind_both_fronts(check: impl Fn(&str)) {
     for front in [Front::Standalone, Front::Cluster] {
         let shards = Shards::start(front);
         check(&format!("{}?sharding_proxy=yes", shards.url));
-        assert_eq!(*shards.strays.lock().unwrap(), BTreeSet::new(), "{front:?}");
+        assert_eq!(*shards.state.strays.lock().unwrap(), BTreeSet::new(), "{front:?}");
     }
 }
 
@@ -42,6 +43,18 @@ fn readers_of_several_slots_wait_for_their_writers_on_a_shared_connection() {
 fn a_long_line_of_writers_is_served_in_order() {
     needs!(ShardedPubsub, Resp3);
     behind_both_fronts(|url| come_in_order(url, &lone_locks(url, "{a}line", 9)));
+}
+
+#[test]
+fn a_long_line_with_a_split_pipeline_is_served_in_order() {
+    needs!(ShardedPubsub, Resp3);
+    let shards = Shards::start(Front::Standalone);
+    let url = format!("{}?sharding_proxy=yes", shards.url);
+    // The first ticket finds a free seat at once.
+    let ticket = Names::in_one_slot("{a}line").unwrap().ticket_channel(Ticket(2)).to_string();
+    *shards.state.hiccup_after.lock().unwrap() = Some(ticket);
+    come_in_order(&url, &lone_locks(&url, "{a}line", 9));
+    assert_eq!(*shards.state.hiccup_after.lock().unwrap(), None);
 }
 
 #[test]
@@ -83,7 +96,7 @@ fn a_reservation_declares_keys_of_one_slot() {
     holder.acquire(Wait::For(LONG)).unwrap();
     assert_eq!(status(rival.try_acquire_shared()), Status::Locked);
     assert!(shards.servers[1].run::<bool>(&["EXISTS", "{a}jobs-lock-hold"]));
-    assert_eq!(*shards.strays.lock().unwrap(), BTreeSet::new());
+    assert_eq!(*shards.state.strays.lock().unwrap(), BTreeSet::new());
 }
 
 #[test]
