@@ -32,8 +32,16 @@ class JobShardsTest < JobsCase
     assert_equal "4000", seen("DemandingAccount, look_up: :default")
   end
 
+  def test_a_callback_that_cannot_reach_its_database_fails_the_job
+    # Before Rails 7.1, the error does not tell an outage from a role that the database lacks.
+    expected = application.run("ActiveRecord.version >= '7.1'") == "true" ? "failed" : "4000"
+    code = "seen(UnluckyAccount, look_up: :default)"
+    assert_equal expected, application.run("begin; #{code}; rescue ActiveRecord::ConnectionTimeoutError; :failed; end")
+  end
+
   def test_a_load_through_a_join_is_fresh
     assert_equal "5001", seen("JoinedAccount, look_up: :default")
+    refute_includes log, "no fresh record"
   end
 
   def test_neither_a_further_load_nor_an_unreported_one_spoils_a_fresh_record

@@ -92,6 +92,11 @@ class DemandingAccount < Account
   def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { select("*, 0 AS fee").find(id) }
 end
 
+# Such a model whose callback meets an exhausted pool when the fresh row is loaded.
+class UnluckyAccount < ReplicatedAccount
+  after_find { raise ActiveRecord::ConnectionTimeoutError.new(connection_pool: Common.connection_pool) if balance > 5000 }
+end
+
 # A model whose +find+ also loads another account, from another shard's replica.
 class ComparingAccount < Account
   def self.find(id) = super.tap { ReplicatedAccount.find(1) }

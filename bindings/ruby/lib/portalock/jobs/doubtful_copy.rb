@@ -21,8 +21,7 @@ module Portalock
       kept(own, fresh.class.column_names).each { |name| own[name] = @attributes[name] }
       fresh
     rescue StandardError => e
-      # The subclasses stand for timeouts and lost connections, which a retry of the job can get past.
-      raise if e.class < ::ActiveRecord::StatementInvalid
+      raise if outage?(e)
     end
 
     # Whether the copy's key names exactly one row of the current database. A view may exist only on the replica, or
@@ -36,6 +35,14 @@ module Portalock
     end
 
     private
+
+    # Whether this is a timeout or a lost connection, which a retry of the job can get past. An error without a pool
+    # means that the callback asks for a role or shard that does not exist.
+    def outage?(error)
+      return !error.try(:connection_pool).nil? if error.is_a?(::ActiveRecord::ConnectionNotEstablished)
+
+      error.is_a?(::ActiveRecord::StatementInvalid) && !error.instance_of?(::ActiveRecord::StatementInvalid)
+    end
 
     def kept(own, columns)
       names = @attributes.keys

@@ -79,8 +79,8 @@ module Portalock
 
     # Of a load through a join, Rails reports only the first model. It gives the others' columns numbered aliases.
     def joins_model?(sql)
-      table = Regexp.escape(@table.split(".").last)
-      sql.match?(/ AS t1_r0\b.* JOIN \S*\b#{table}\b/m)
+      @join ||= / AS t1_r0\b.* JOIN \S*\b#{Regexp.escape(@table.split(".").last)}\b/m
+      sql.match?(@join)
     end
   end
 end
