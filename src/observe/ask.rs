@@ -127,10 +127,10 @@ impl<'a> Observer<'a> {
         Ok(self.reply()?.reason() != Some(Reason::Forbidden(Lacks::Name)))
     }
 
-    /// Waits for the reply to `count_as_question`. A refusal counts as 0.
-    pub(super) fn count(&mut self) -> Result<u64> {
+    /// Waits for the reply to `count_as_question`. `None` if the server refuses it.
+    pub(super) fn count(&mut self) -> Result<Option<u64>> {
         let mut counts = self.reply()?.pairs().into_iter();
-        Ok(counts.find_map(|(_, count)| count.text()?.parse().ok()).unwrap_or(0))
+        Ok(counts.find_map(|(_, count)| count.text()?.parse().ok()))
     }
 
     /// Tries `CLIENT KILL` with an id that no connection has.

@@ -364,7 +364,7 @@ impl Observer<'_> {
         let mut allowed = Vec::new();
         for names in locks {
             let is_allowed = self.is_allowed()?;
-            let in_line = self.count()?;
+            let in_line = self.count()?.unwrap_or(0);
             let pause = if with_pauses { Pause::of(self.pause_left()?) } else { None };
             if is_allowed {
                 allowed.push((names, AskedLock { answers: Answers::default(), in_line, pause }));

@@ -291,9 +291,10 @@ impl<'a, 'b> Patrol<'a, 'b> {
                 });
             }
             for Blocked { silent, foreign_readers, .. } in batch {
-                let members = self.observer.count()?;
-                let readers = self.observer.count()? + foreign_readers;
-                let in_line = self.observer.count()?;
+                let counts =
+                    [self.observer.count()?, self.observer.count()?, self.observer.count()?];
+                let [Some(members), Some(readers), Some(in_line)] = counts else { continue };
+                let readers = readers + foreign_readers;
                 // Readers do not wait for each other.
                 if in_line > 0 || members > readers.max(silent.len() as u64) {
                     awaited.extend(silent);

@@ -31,7 +31,9 @@ pub(super) fn of_command(
 ) -> Error {
     let missing = |rule| refusal.missing_rule(rule::in_topology(rule, in_cluster));
     match refusal.reason {
-        Reason::Moved => refusal.error("; it is a cluster node: use redis-cluster://"),
+        Reason::Moved if !in_cluster => {
+            refusal.error("; it is a cluster node: use redis-cluster://")
+        }
         Reason::Forbidden(Lacks::Name) => refusal.error(&missing(names)),
         _ => refusal.error(&missing(command)),
     }
