@@ -6,7 +6,7 @@ use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Statu
 
 use crate::support::cut_off::side_by_side;
 use crate::support::proxy::Proxy;
-use crate::support::worker::Worker;
+use crate::support::worker::{PATIENT, Worker};
 use crate::support::{Server, wait_until};
 use crate::{LONG, PASSED, client, lock, ms, sharing_client, wait};
 
@@ -82,7 +82,7 @@ fn one_brief_request_reaps_nobody() {
 #[test]
 fn a_scout_is_not_listed_and_holds_nobody_up() {
     let server = Server::start();
-    let mut holder = stopped_holder(&server, "jobs", &["session_ms=300000"]);
+    let mut holder = stopped_holder(&server, "jobs", PATIENT);
     let proxy = Proxy::before(server.port());
     let scouting = client(&proxy.url());
     let rival = lock(&scouting, "jobs");
@@ -152,7 +152,7 @@ fn requests_that_get_their_answers_open_no_further_connection() {
 fn the_scouts_of_many_names_share_a_connection_that_ends_without_a_pool() {
     let server = Server::start();
     let names = ["a", "b", "c"];
-    let mut holders = names.map(|name| stopped_holder(&server, name, &["session_ms=300000"]));
+    let mut holders = names.map(|name| stopped_holder(&server, name, PATIENT));
     let mut options = ClientOptions::new();
     options.pool_size(0).unwrap();
     let client = Client::new(&server.url(), options).unwrap();
@@ -169,7 +169,7 @@ fn the_scouts_of_many_names_share_a_connection_that_ends_without_a_pool() {
 #[test]
 fn a_timeout_behind_a_holder_that_has_stalled_names_the_silence() {
     let server = Server::start();
-    let mut holder = Worker::spawn_with(&server.url(), "jobs", &["session_ms=300000"]);
+    let mut holder = Worker::spawn_with(&server.url(), "jobs", PATIENT);
     holder.expect("x", "got x");
     let rival = lock(&client(&server.url()), "jobs");
     std::thread::scope(|scope| {
@@ -249,7 +249,7 @@ fn await_guest(server: &Server, rival: &Lock) -> redis::Connection {
 #[test]
 fn a_scout_on_the_connection_of_the_locks_runs_beside_a_request() {
     let server = Server::start();
-    let mut holder = stopped_holder(&server, "jobs", &["session_ms=300000"]);
+    let mut holder = stopped_holder(&server, "jobs", PATIENT);
     let rival = lock(&sharing_client(&server.url()), "jobs");
     let admin = &mut await_guest(&server, &rival);
     rival.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
@@ -267,7 +267,7 @@ fn a_scout_on_the_connection_of_the_locks_runs_beside_a_request() {
 #[test]
 fn a_flush_waits_for_a_release_but_not_for_a_scout_on_the_same_connection() {
     let server = Server::start();
-    let _holder = stopped_holder(&server, "jobs", &["session_ms=300000"]);
+    let _holder = stopped_holder(&server, "jobs", PATIENT);
     let proxy = Proxy::before(server.port());
     let client = sharing_client(&format!("{}?dial_timeout=300s", proxy.url()));
     let mut options = LockOptions::new();
