@@ -8,6 +8,9 @@ class JobShardsTest < JobsCase
 
   def seen(arguments) = application.run("seen(#{arguments})")
 
+  # Before Rails 7, +reload+ itself calls the model's +find+.
+  def balance_behind_replica = application.run("ActiveRecord::VERSION::MAJOR").to_i < 7 ? "4000" : "5001"
+
   # This decides between two jobs whose callbacks switch the shard. One wants the row that was looked up, and would get
   # another customer's. The other wants the row on the new shard, and has to load it by itself, as in the next test.
   def test_a_record_is_reloaded_from_the_shard_of_its_look_up
@@ -21,22 +24,17 @@ class JobShardsTest < JobsCase
   end
 
   def test_a_record_that_find_reads_from_a_replica_is_reloaded_from_its_primary
-    # Before Rails 7, +reload+ itself calls the model's +find+.
-    balance = application.run("ActiveRecord::VERSION::MAJOR").to_i < 7 ? "4000" : "5001"
-    assert_equal balance, seen("ReplicatedAccount, look_up: :default")
-    assert_equal balance, seen("DefaultingAccount, look_up: :default")
+    assert_equal balance_behind_replica, seen("ReplicatedAccount, look_up: :default")
+    assert_equal balance_behind_replica, seen("DefaultingAccount, look_up: :default")
   end
 
-  def test_the_result_of_find_stays_if_it_is_up_to_date_or_the_only_one
+  def test_the_result_of_find_stays_if_it_is_up_to_date
     assert_equal "1101", seen("AssigningAccount, look_up: :default")
-    assert_equal "4000", seen("DemandingAccount, look_up: :default")
   end
 
-  def test_a_callback_that_cannot_reach_its_database_fails_the_job
-    # Before Rails 7.1, the error does not tell an outage from a role that the database lacks.
-    expected = application.run("ActiveRecord.version >= '7.1'") == "true" ? "failed" : "4000"
-    code = "seen(UnluckyAccount, look_up: :default)"
-    assert_equal expected, application.run("begin; #{code}; rescue ActiveRecord::ConnectionTimeoutError; :failed; end")
+  def test_the_columns_are_fresh_although_a_callback_fails
+    assert_equal balance_behind_replica, seen("DemandingAccount, look_up: :default")
+    assert_equal balance_behind_replica, seen("UnluckyAccount, look_up: :default")
   end
 
   def test_a_load_through_a_join_is_fresh

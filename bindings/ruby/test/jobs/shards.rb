@@ -85,16 +85,18 @@ class DefaultingAccount < Account
   def total = poor ? 4000 : super - fee
 end
 
-# Such a model that no plain query can load.
+# Such a model whose callback needs the further column.
 class DemandingAccount < Account
   after_find { fee if balance.positive? }
 
   def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { select("*, 0 AS fee").find(id) }
 end
 
-# Such a model whose callback meets an exhausted pool when the fresh row is loaded.
-class UnluckyAccount < ReplicatedAccount
-  after_find { raise ActiveRecord::ConnectionTimeoutError.new(connection_pool: Common.connection_pool) if balance > 5000 }
+# Such a model whose callback meets an outage when the fresh row is loaded.
+class UnluckyAccount < Account
+  after_find { raise Timeout::Error if balance > 5000 }
+
+  def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { super }
 end
 
 # A model whose +find+ also loads another account, from another shard's replica.

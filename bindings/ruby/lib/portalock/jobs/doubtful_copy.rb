@@ -14,34 +14,42 @@ module Portalock
 
     # Loads the copy's row with a plain query. If that row is the same, the new record gets all of the copy's
     # attributes. Otherwise it gets only the further columns, because an assigned value may come from the old row.
-    # @return [Object, nil] nil if the model's callbacks need what only +find+ selects or sets up
+    # @return [Object, nil] nil if a callback of the model fails. It may need what only +find+ selects or sets up
     def refreshed
       fresh = @record.class.unscoped { @record.send(:_find_record, nil) }
       own = fresh.instance_variable_get(:@attributes)
       kept(own, fresh.class.column_names).each { |name| own[name] = @attributes[name] }
       fresh
-    rescue StandardError => e
-      raise if outage?(e)
+    rescue StandardError
+      nil
     end
 
-    # Whether the copy's key names exactly one row of the current database. A view may exist only on the replica, or
-    # have no unique id. This runs no callback, so an error comes from the database.
-    def one_row?
+    # Gives the copy the columns that differ in this row. What its callbacks have computed stays as it is.
+    # @param row [Hash] the result of {#only_row}
+    def take_columns(row)
+      own = @record.class.attributes_builder.build_from_database(row)
+      attributes = @attributes.dup # Those of a frozen record are frozen.
+      row.each_key { |name| attributes[name] = own[name] unless same?(own[name], attributes[name]) }
+      @record.instance_variable_set(:@attributes, attributes)
+    end
+
+    # Reads the copy's row from the current database. This runs no callback, so an error comes from the database.
+    # @return [Hash, nil] nil unless the copy's key names exactly one row. A view may exist only on the replica, or have
+    #   no unique id
+    def only_row
       model = @record.class
       key = Array(model.try(:query_constraints_list) || model.primary_key)
-      return false unless model.table_exists? && (key - model.column_names).empty?
+      return unless model.table_exists? && (key - model.column_names).empty?
 
-      model.unscoped.where(key.to_h { |name| [name, @attributes.fetch_value(name)] }).limit(2).count == 1
+      rows = rows_where(key.to_h { |name| [name, @attributes.fetch_value(name)] })
+      rows.first if rows.one?
     end
 
     private
 
-    # Whether this is a timeout or a lost connection, which a retry of the job can get past. An error without a pool
-    # means that the callback asks for a role or shard that does not exist.
-    def outage?(error)
-      return !error.try(:connection_pool).nil? if error.is_a?(::ActiveRecord::ConnectionNotEstablished)
-
-      error.is_a?(::ActiveRecord::StatementInvalid) && !error.instance_of?(::ActiveRecord::StatementInvalid)
+    def rows_where(key)
+      model = @record.class
+      model.connection_pool.with_connection { |database| database.select_all(model.unscoped.where(key).limit(2)) }
     end
 
     def kept(own, columns)

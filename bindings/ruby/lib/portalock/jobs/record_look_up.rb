@@ -74,8 +74,14 @@ module Portalock
 
     def check_at_primary(copy, log)
       doubtful = DoubtfulCopy.new(copy, queried: log.sources.any?)
-      fresh = doubtful.refreshed if doubtful.one_row?
-      fresh ? reload_with { fresh } : keep(copy, "no plain query can load it")
+      row = doubtful.only_row
+      return keep(copy, "no plain query can load it") unless row
+
+      fresh = doubtful.refreshed
+      return reload_with { fresh } if fresh
+
+      doubtful.take_columns(row)
+      keep(copy, "a callback fails after a plain query")
     end
 
     def keep(copy, why)
