@@ -99,6 +99,16 @@ class UnluckyAccount < Account
   def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { super }
 end
 
+# Such a model with optimistic locking. The balance serves as the version.
+class VersionedAccount < ReplicatedAccount
+  self.locking_column = :balance
+end
+
+# The same, with a callback that needs the further column.
+class VersionedDemandingAccount < DemandingAccount
+  self.locking_column = :balance
+end
+
 # A model whose +find+ also loads another account, from another shard's replica.
 class ComparingAccount < Account
   def self.find(id) = super.tap { ReplicatedAccount.find(1) }

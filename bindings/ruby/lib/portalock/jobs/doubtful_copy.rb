@@ -29,7 +29,7 @@ module Portalock
     def take_columns(row)
       own = @record.class.attributes_builder.build_from_database(row)
       attributes = @attributes.dup # Those of a frozen record are frozen.
-      row.each_key { |name| attributes[name] = own[name] unless same?(own[name], attributes[name]) }
+      (row.keys - version).each { |name| attributes[name] = own[name] unless same?(own[name], attributes[name]) }
       @record.instance_variable_set(:@attributes, attributes)
     end
 
@@ -56,8 +56,13 @@ module Portalock
       names = @attributes.keys
       return names if (names & columns).all? { |name| same?(own[name], @attributes[name]) }
 
-      (names - own.keys) | (selected(own) - columns)
+      further = (names - own.keys) | (selected(own) - columns)
+      further.empty? ? further : further | version
     end
+
+    # Returns the column of optimistic locking, if the copy has one. A record that keeps values of an old row keeps that
+    # row's version too, so that Rails still refuses to save it.
+    def version = @record.class.locking_enabled? ? [@record.class.locking_column] & @attributes.keys : []
 
     # Returns the names that +find+ has selected. A cache can mix computed values into the query's row, and Rails drops
     # that row when a record forgets its changes. Then only the gaps of the plain record show those names.
