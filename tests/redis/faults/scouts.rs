@@ -141,11 +141,15 @@ fn requests_that_get_their_answers_open_no_further_connection() {
     let holder = lock(&client(&server.url()), "jobs");
     holder.try_acquire().unwrap();
     let proxy = Proxy::before(server.port());
-    let rival = lock(&sharing_client(&proxy.url()), "jobs");
+    let rivals = sharing_client(&proxy.url());
+    // A client needs one more connection at first to learn that a server lacks RESP3.
+    lock(&rivals, "free").try_acquire().unwrap();
+    let opened = proxy.connections();
+    let rival = lock(&rivals, "jobs");
     for _ in 0..20 {
         assert_eq!(rival.try_acquire().unwrap_err().status(), Status::Locked);
     }
-    assert_eq!(proxy.connections(), server.connections_per_member());
+    assert_eq!(proxy.connections(), opened);
 }
 
 #[test]
