@@ -37,9 +37,10 @@ class JobShardsTest < JobsCase
     assert_equal balance_behind_replica, seen("UnluckyAccount, look_up: :default")
   end
 
-  def test_a_record_with_values_of_an_old_row_keeps_the_version_of_that_row
+  def test_only_a_record_with_values_of_an_old_row_keeps_the_version_of_that_row
     assert_equal "4000", seen("VersionedAccount, look_up: :default")
     assert_equal "4000", seen("VersionedDemandingAccount, look_up: :default")
+    assert_equal balance_behind_replica, seen("VersionedPlainAccount, look_up: :default")
   end
 
   def test_a_load_through_a_join_is_fresh

@@ -109,6 +109,12 @@ class VersionedDemandingAccount < DemandingAccount
   self.locking_column = :balance
 end
 
+# The same, but the further column has the value that a plain record has too.
+class VersionedPlainAccount < DemandingAccount
+  self.locking_column = :balance
+  attribute :fee, :integer, default: 0
+end
+
 # A model whose +find+ also loads another account, from another shard's replica.
 class ComparingAccount < Account
   def self.find(id) = super.tap { ReplicatedAccount.find(1) }

@@ -57,8 +57,10 @@ module Portalock
       return names if (names & columns).all? { |name| same?(own[name], @attributes[name]) }
 
       further = (names - own.keys) | (selected(own) - columns)
-      further.empty? ? further : further | version
+      version.any? && alters?(own, further - @record.class.ignored_columns) ? further | version : further
     end
+
+    def alters?(own, names) = names.any? { |name| !own.key?(name) || own[name].value != @attributes[name].value }
 
     # Returns the column of optimistic locking, if the copy has one. A record that keeps values of an old row keeps that
     # row's version too, so that Rails still refuses to save it.
