@@ -114,9 +114,11 @@ fn a_manual_failover_ends_the_lock_and_serves_the_waiter() {
     assert_eq!((cluster.members(1, &name), cluster.members(4, &name)), (0, 1));
 
     // The old master is a replica now, and also serves subscriptions of its slots. No client takes
-    // it for the master.
+    // it for the master. A client that knows only this node needs it to name the new one.
+    cluster.await_master(4, &[1]);
     let other = lone_lock(&cluster.url_of(&[1]), &name);
-    assert_eq!(other.try_acquire().unwrap_err().status(), Status::Locked);
+    let error = other.try_acquire().unwrap_err();
+    assert_eq!(error.status(), Status::Locked, "{error}");
     assert_eq!(client(&cluster.url_of(&[1])).holders(&name, LONG).unwrap().len(), 1);
 }
 
