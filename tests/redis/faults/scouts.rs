@@ -5,6 +5,7 @@ use std::time::Instant;
 use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::support::cut_off::side_by_side;
+use crate::support::features::{Feature, has};
 use crate::support::proxy::Proxy;
 use crate::support::worker::{PATIENT, Worker};
 use crate::support::{Server, wait_until};
@@ -141,15 +142,13 @@ fn requests_that_get_their_answers_open_no_further_connection() {
     let holder = lock(&client(&server.url()), "jobs");
     holder.try_acquire().unwrap();
     let proxy = Proxy::before(server.port());
-    let rivals = sharing_client(&proxy.url());
-    // A client needs one more connection at first to learn that a server lacks RESP3.
-    lock(&rivals, "free").try_acquire().unwrap();
-    let opened = proxy.connections();
-    let rival = lock(&rivals, "jobs");
+    let rival = lock(&sharing_client(&proxy.url()), "jobs");
     for _ in 0..20 {
         assert_eq!(rival.try_acquire().unwrap_err().status(), Status::Locked);
     }
-    assert_eq!(proxy.connections(), opened);
+    // A client needs one more connection at first to learn that a server lacks RESP3.
+    let refused = usize::from(!has(Feature::Resp3));
+    assert_eq!(proxy.connections(), server.connections_per_member() + refused);
 }
 
 #[test]
