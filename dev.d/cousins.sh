@@ -19,6 +19,7 @@ valkey-8.0  debian  bookworm-backports valkey-tools valkey-check-rdb
 valkey-8.1  debian  trixie valkey-tools valkey-check-rdb
 valkey-9.1  conda   valkey-server 9.1.0
 redict-7.3  debian  bookworm-backports redict-tools redict-check-rdb
+kvrocks-2.14  kvrocks  2.14.0
 redis-8.8-threads   threaded  redis-8.8
 valkey-9.1-threads  threaded  valkey-9.1
 EOF
@@ -55,6 +56,8 @@ from_source() {
 
 # The package has the name of its program.
 from_conda() { conda_install "$1/env" "$2" "$3" && ln -s "env/bin/$2" "$1/server"; }
+
+from_kvrocks() { conda_install "$1/env" kvrocks "$2" && cp dev.d/kvrocks-server "$1/server"; }
 
 # Runs the server with the libraries of its own Debian release.
 from_debian() {
@@ -168,6 +171,13 @@ on_few_processors() {
         cousin_tests "$1, heavy tests with two threads" "$1" "$2" "${heavy[@]}"
 }
 
+# on_kvrocks NAME: runs the tests that need no feature which this server lacks. It speaks only RESP2 correctly.
+on_kvrocks() {
+    local filters
+    mapfile -t filters < <(sed -E '/^(#|$)/d' tests/redis/on-kvrocks.txt)
+    PORTALOCK_RESP2=1 REPEAT="PORTALOCK_RESP2=1 $REPEAT" cousin_tests "$1" "$1" redis "${filters[@]}"
+}
+
 # cmd_cousins [NAME...]
 cmd_cousins() {
     local names=("$@") name chosen=${PORTALOCK_COUSIN_SUITES:-redis interop command chaos}
@@ -177,7 +187,9 @@ cmd_cousins() {
     need_for_tests || exit
     for name in "${names[@]}"; do
         prepare "installation of $name" need_cousin "$name" || continue
-        if [[ $name = *-threads ]] && [ "$(nproc)" -lt 8 ]; then
+        if [[ $name = kvrocks-* ]]; then
+            on_kvrocks "$name"
+        elif [[ $name = *-threads ]] && [ "$(nproc)" -lt 8 ]; then
             on_few_processors "$name" "$chosen"
         else
             cousin_tests "$name" "$name" "$chosen"

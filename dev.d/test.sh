@@ -101,5 +101,6 @@ tests_in_real_time() {
         "${RUN[@]}" --test redis -- "${skip[@]}"
     finish tests tests
     # This server counts too high. With a second I/O thread, which spins, it garbles what a connection publishes to itself.
-    on_cousin valkey-9.1 "wrong counts and garbling" redis counts:: exclusion:: garbling::
+    # It also has rules for databases.
+    on_cousin valkey-9.1 "wrong counts, garbling and databases" redis counts:: exclusion:: garbling:: acl::databases::
 }

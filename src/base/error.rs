@@ -96,6 +96,8 @@ pub(crate) enum Cause {
     ForbiddenName,
     /// The server needs a password, and the client has none.
     NoPassword,
+    /// The server is a replica. Another address of its host name may lead to the master.
+    Replica,
 }
 
 /// The result of a call that can fail.
@@ -116,6 +118,15 @@ impl Error {
 
     pub(crate) fn cause(&self) -> Option<Cause> {
         self.cause
+    }
+
+    pub(crate) fn is_of_replica(&self) -> bool {
+        self.cause == Some(Cause::Replica)
+    }
+
+    /// Whether another address or a new connection may work.
+    pub(crate) fn may_pass_elsewhere(&self) -> bool {
+        self.status.is_of_connection() || self.is_of_replica()
     }
 
     /// Returns the status.

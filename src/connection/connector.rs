@@ -126,9 +126,10 @@ impl Connector {
                 }
                 outcome
             });
-            let is_final = outcome.is_ok() || is_reached.get() && !is_background;
+            let is_replica = outcome.as_ref().is_err_and(Error::is_of_replica);
+            let is_final = outcome.is_ok() || is_reached.get() && !is_background && !is_replica;
             if let Err(error) = &outcome
-                && (error.status().is_of_connection() || is_background && error.is_retryable())
+                && (error.may_pass_elsewhere() || is_background && error.is_retryable())
             {
                 self.note_failure(address, !is_final);
             }

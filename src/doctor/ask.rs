@@ -43,6 +43,7 @@ pub(crate) fn ask(
 ) -> Result<ServerInfo> {
     let mut seen = ServerInfo::new(hello(connection)?, info(connection)?, config(connection)?);
     seen.memory = memory(connection)?;
+    seen.is_keydb = is_keydb(connection)?;
     for _ in 0..ROUND_TRIPS {
         let asked = Instant::now();
         // A refused `PING` measures the round trip just as well, so the reply is not checked.
@@ -170,6 +171,12 @@ fn info(connection: &mut BlockingConnection) -> Result<Reading> {
 /// so that such a refusal does not hide them.
 pub(super) fn memory(connection: &mut BlockingConnection) -> Result<Map> {
     Ok(info_fields(&question(connection, &["INFO", "memory"])?.text().unwrap_or_default()))
+}
+
+/// KeyDB calls itself Redis in every field. Only a section of `INFO` has its name.
+fn is_keydb(connection: &mut BlockingConnection) -> Result<bool> {
+    let section = question(connection, &["INFO", "keydb"])?.text().unwrap_or_default();
+    Ok(section.lines().any(|line| line == "# KeyDB"))
 }
 
 pub(super) fn info_fields(text: &str) -> Map {

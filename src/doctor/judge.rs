@@ -107,7 +107,7 @@ fn told<'a>(seen: &'a ServerInfo, hello: &str, info: &str) -> Option<&'a str> {
 fn server(seen: &ServerInfo) -> Finding {
     let info =
         |key: &str| seen.info.as_ref().ok().and_then(|info| info.get(key)).map(String::as_str);
-    let others = ["valkey", "redict", "dragonfly", "keydb", "garnet", "kvrocks"];
+    let others = ["valkey", "redict", "dragonfly", "garnet", "kvrocks"];
     let other = others.iter().find_map(|name| {
         let key = format!("{name}_version");
         Some((*name, told(seen, &key, &key)?))
@@ -119,6 +119,7 @@ fn server(seen: &ServerInfo) -> Finding {
         let name = told(seen, "server", "server_name").unwrap_or(unnamed);
         (name, told(seen, "version", "redis_version").unwrap_or("unknown"))
     });
+    let name = if seen.is_keydb { "keydb" } else { name };
     let found = format!("{name} {version}");
     let major: u32 = version.split('.').next().and_then(|part| part.parse().ok()).unwrap_or(0);
     if name == "valkey" && major >= 9 {
@@ -133,14 +134,7 @@ fn server(seen: &ServerInfo) -> Finding {
         return Finding::fine("server", found);
     }
     if name != "redis" {
-        let why = "locks need the message order and the exact counts of Redis; portalock was not tested \
-        with this server";
-        return Finding::warning(
-            "server",
-            found,
-            why,
-            "use Redis, or test your locks on this server",
-        );
+        return of_other_product(name, found);
     }
     match major {
         0 => Finding::unclear(
@@ -154,13 +148,35 @@ fn server(seen: &ServerInfo) -> Finding {
     }
 }
 
+/// Judges a server that is neither Redis, Valkey nor Redict.
+fn of_other_product(name: &str, found: String) -> Finding {
+    const FIX: &str = "use Redis or Valkey";
+    match name {
+        "garnet" => {
+            let why = "two clients can hold a lock at once, because a message can miss a subscriber \
+                       while another one leaves";
+            Finding::danger("server", found, why, FIX)
+        }
+        "kvrocks" => {
+            let why = "waiters cannot take over from a stalled holder, and readers on portalock 0.9 \
+                       and older can get the lock while a writer holds it";
+            Finding::warning("server", found, why, FIX)
+        }
+        _ => {
+            let why = "locks need the message order and the exact counts of Redis; portalock's tests \
+                       do not run on this server";
+            Finding::warning("server", found, why, "use Redis, or test your locks on this server")
+        }
+    }
+}
+
 /// Why RESP2 is a problem.
 const TWO_CONNECTIONS: &str =
     "without RESP3 each lock needs two connections, and a hand-over takes longer";
 
 fn protocol(seen: &ServerInfo) -> Finding {
     if speaks_resp2(seen) {
-        let fix = "use Redis 6 or newer, remove protocol=resp2 from the URL, and let a proxy pass on HELLO";
+        let fix = "with Redis 6 or newer, remove protocol=resp2 from the URL, and let a proxy pass on HELLO";
         Finding::warning("protocol", "RESP2", TWO_CONNECTIONS, fix)
     } else {
         Finding::fine("protocol", "RESP3")
@@ -354,6 +370,7 @@ mod tests {
             info: Ok(info_fields(INFO)),
             config: Ok(map(&CONFIG)),
             memory: Map::new(),
+            is_keydb: false,
             trips: vec![Duration::from_micros(90); 15],
             no_writes: None,
             is_only_node: false,
@@ -419,7 +436,9 @@ mod tests {
         });
         assert_eq!(of_valkey, []);
         assert_eq!(with_info("valkey_version", "9.1.2"), only("server", Warning));
-        assert_eq!(hello("server", "garnet"), only("server", Warning));
+        assert_eq!(hello("server", "garnet"), only("server", Danger));
+        assert_eq!(with_info("garnet_version", "1.1.0"), only("server", Danger));
+        assert_eq!(with(|seen| seen.is_keydb = true), only("server", Warning));
         assert_eq!(with_info("dragonfly_version", "df-v1.20"), only("server", Warning));
         // INFO has the fields that HELLO leaves out.
         assert_eq!(with(|seen| seen.hello.retain(|key, _| key == "proto")), []);

@@ -23,6 +23,7 @@ mod scripts;
 mod seen;
 mod sentinels;
 mod settings;
+mod several_masters;
 mod time_limit;
 mod trial;
 mod watched;

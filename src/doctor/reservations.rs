@@ -184,6 +184,10 @@ fn missing_rules(
             (Permission::NoName, Some(pattern)) if named || pattern == rule::MASTER_KEY => {
                 rule::for_lock(rule::in_topology(pattern, names.slot().is_some()), names)
             }
+            (Permission::NoDatabase(_), _) => {
+                // The rule replaces the user's list of databases, so the others have to be named too.
+                format!("db=…,{}", connection.server().access.login.get().db)
+            }
             _ => continue,
         };
         if !missing.contains(&rule) {

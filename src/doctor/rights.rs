@@ -52,6 +52,8 @@ pub(crate) enum Permission {
     NoCommand,
     /// The command is allowed, but not with the channels or keys of this lock.
     NoName,
+    /// The command is allowed, but not in the URL's database. The text is the server's.
+    NoDatabase(String),
     /// The server does not know the command. It may have been renamed.
     Missing,
     /// The command is allowed, but the server refuses the form that the library sends, with this
@@ -65,14 +67,17 @@ impl Permission {
     /// Reads the answer to the command itself, or to a dry run. A dry run reports a missing
     /// permission as a text, not as an error.
     pub(super) fn of(reply: &Reply) -> Self {
-        let reason = match reply {
-            Reply::Text(text) => Refusal::of_dry_run(text).map(|refusal| refusal.reason),
-            reply => reply.reason(),
+        let refusal = match reply {
+            Reply::Text(text) => Refusal::of_dry_run(text),
+            Reply::Refused(refusal) => Some(refusal.clone()),
+            _ => None,
         };
-        match reason {
-            Some(Reason::Forbidden(Lacks::Command)) => Self::NoCommand,
-            Some(Reason::Forbidden(Lacks::Name)) => Self::NoName,
-            Some(Reason::UnknownCommand | Reason::CommandNotFound) => Self::Missing,
+        let Some(refusal) = refusal else { return Self::Given };
+        match refusal.reason {
+            Reason::Forbidden(Lacks::Command) => Self::NoCommand,
+            Reason::Forbidden(Lacks::Name) => Self::NoName,
+            Reason::Forbidden(Lacks::Database) => Self::NoDatabase(refusal.words()),
+            Reason::UnknownCommand | Reason::CommandNotFound => Self::Missing,
             // Any other error comes after the check of permissions, so the command is allowed.
             _ => Self::Given,
         }
@@ -184,6 +189,9 @@ impl Right {
                 "this user may run the command, but not with the names of this lock".to_owned(),
                 format!("ACL SETUSER … {}", rule::for_lock(name, names)),
             ),
+            Permission::NoDatabase(words) => {
+                (format!("the server says: {words}"), rule::OTHER_DATABASE.to_owned())
+            }
             Permission::Refused(words) if self == Self::Script => (
                 format!("the server does not run scripts: {words}"),
                 "turn on Lua scripts at the server; if there is a proxy, let it forward EVAL"

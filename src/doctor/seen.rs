@@ -15,6 +15,7 @@ pub(super) struct ServerInfo {
     pub(super) config: Reading,
     /// The answer to `INFO memory`; empty if the server refuses it.
     pub(super) memory: Map,
+    pub(super) is_keydb: bool,
     /// The times of some round trips.
     pub(super) trips: Vec<Duration>,
     /// Why the server refuses writes now. `None` if it does not, or if that is not known.
@@ -38,6 +39,7 @@ impl ServerInfo {
             info,
             config,
             memory: Map::new(),
+            is_keydb: false,
             trips: Vec::new(),
             no_writes: None,
             is_only_node: false,

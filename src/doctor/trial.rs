@@ -16,7 +16,8 @@ const NAME: &str = "trial";
 
 impl Client {
     /// For the command: acquires a lock with an unused name that begins with `name`, contends for
-    /// it, and hands it over. The finding is unclear if the trial could not be finished.
+    /// it, and hands it over. The finding is unclear if the trial could not be finished. If a
+    /// replica has refused it, the subject is `role`.
     ///
     /// This is no part of [`examine`](Self::examine), because it starts threads, and counts in the
     /// client's statistics.
@@ -55,7 +56,12 @@ fn run(client: &Client, name: &str, limit: &TimeLimit) -> Result<Finding> {
     let mut options = LockOptions::new();
     options.label("portalock doctor")?;
     let (holder, waiter) = (client.lock(name, options.clone())?, client.lock(name, options)?);
-    holder.acquire(Wait::For(limit.left()))?;
+    match holder.try_acquire() {
+        Ok(()) => {}
+        // An acquire that waits would retry until the time is up, and so hide this cause.
+        Err(error) if error.is_of_replica() => return Err(error),
+        Err(_) => holder.acquire(Wait::For(limit.left()))?,
+    }
     // Each further step follows one that the server has answered.
     let left = || {
         limit.note_answer(Instant::now());
@@ -96,6 +102,10 @@ fn out_of_time() -> Finding {
 }
 
 fn of_failure(error: &Error, is_named: bool) -> Finding {
+    if error.is_of_replica() {
+        let why = "the URL leads to a replica at times, and no lock can be acquired there";
+        return Finding::unclear("role", error.message(), why, "use the URL of the master");
+    }
     let fix = match error.status() {
         Status::NotRedis => {
             return Finding::danger(

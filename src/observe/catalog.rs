@@ -124,13 +124,8 @@ fn reserved_channels(observer: &mut Observer) -> Result<Catalog> {
     let (mut channels, mut cursor) = (BTreeSet::new(), "0".to_owned());
     for _ in 0..SCANS {
         let scan = |keys, kind| ["SCAN", &cursor, "MATCH", keys, "COUNT", "10000", "TYPE", kind];
-        let scans = [scan("*lock-hold*", "hash"), scan("*lock-hold-pause", "string")];
-        for scan in &scans {
-            observer.ask(scan);
-        }
-        let (holds, records) = (observer.reply()?, observer.reply()?);
-        let Some((next, holds)) = page(observer, &scans[0], holds)? else { break };
-        let (_, records) = page(observer, &scans[1], records)?.unwrap_or_default();
+        let Some((next, holds)) = page(observer, &scan("*lock-hold*", "hash"))? else { break };
+        let (_, records) = page(observer, &scan("*lock-hold-pause", "string"))?.unwrap_or_default();
         let paused = records.iter().filter_map(|key| key.strip_suffix("-pause"));
         channels.extend(holds.iter().map(String::as_str).chain(paused).filter_map(channel_of));
         cursor = next;
@@ -141,12 +136,11 @@ fn reserved_channels(observer: &mut Observer) -> Result<Catalog> {
     Ok(Catalog { channels, is_truncated: cursor != "0" })
 }
 
-/// The next cursor and the keys, from the answer to `scan`. `None` if the server does not allow it.
-fn page(
-    observer: &mut Observer,
-    scan: &[&str; 8],
-    reply: Reply,
-) -> Result<Option<(String, Vec<String>)>> {
+/// Sends `scan`, and returns the next cursor and the keys. `None` if the server does not allow it.
+/// No other command may be sent before the reply: KeyDB would never answer that one.
+fn page(observer: &mut Observer, scan: &[&str; 8]) -> Result<Option<(String, Vec<String>)>> {
+    observer.ask(scan);
+    let reply = observer.reply()?;
     if reply.reason() != Some(Reason::Syntax) {
         return read_page(reply);
     }

@@ -48,7 +48,13 @@ impl Client {
     ) -> Result<T> {
         let talk =
             |connection: &mut BlockingConnection| ask(&mut Observer::new(connection, unique_id()));
-        let Some(node) = &master.0 else { return self.query(timeout, talk) };
+        let Some(node) = &master.0 else {
+            return self.query(timeout, |connection| {
+                // A replica would show no locks at all.
+                connection.refuse_replica()?;
+                talk(connection)
+            });
+        };
         BlockingConnection::connect_and_run(node, timeout, |mut connection| {
             connection.set_cancellation(&self.cancellation);
             talk(&mut connection)

@@ -286,6 +286,12 @@ pub enum Mutant {
     ScoutNeedsNoEcho,
     /// Lets a scout reap long after the last request for the lock.
     ScoutReapsUnwanted,
+    /// Names the lock channel first in an `UNSUBSCRIBE`. On a server that ends the subscriptions one
+    /// by one, a leaving reader then hides a writer.
+    LeaveLockChannelFirst,
+    /// Forgets at the echo who has pinged before it, even on a server that can deliver an echo after
+    /// the ping of a member that has joined later.
+    TrustLateEcho,
 }
 
 /// The fault that is switched on. Without the feature `mutants` none has an effect.

@@ -152,7 +152,7 @@ impl Target {
         }
     }
 
-    /// Notes that no connection to this address could be established.
+    /// Notes that no connection to a master could be established at this address.
     pub(crate) fn missed(&self, address: &Address) {
         self.router.lock().outages.note_miss(address);
     }
@@ -200,6 +200,12 @@ impl Target {
             }
             _ => None,
         }
+    }
+
+    /// Notes that the URL has the parameter `fixed_server=yes`.
+    pub(super) fn fix_server(&mut self) {
+        self.access.is_fixed = true;
+        self.router.lock().fix_server();
     }
 
     /// Whether the URL has the parameter `fixed_server=yes`.

@@ -9,6 +9,7 @@
 mod support;
 
 mod acl;
+mod addresses;
 mod advice;
 mod attempts;
 mod blocked;

@@ -60,7 +60,7 @@ fn a_replica_does_not_call_a_held_lock_free() {
     let master = Server::start();
     let replica = Server::with(&[("replicaof", &format!("127.0.0.1 {}", master.port()))]);
     let _holder = hold(portalock(&master));
-    for subcommand in ["holders", "wait"] {
+    for subcommand in ["holders", "wait", "list"] {
         let ended = portalock(&replica).args(&[subcommand, "x"]).run();
         assert_eq!(ended.code(), 69);
         assert!(ended.err.contains("is a replica") && ended.out.is_empty(), "{}", ended.err);
@@ -68,16 +68,24 @@ fn a_replica_does_not_call_a_held_lock_free() {
 }
 
 #[test]
-fn an_untested_server_is_reported_once() {
+fn an_untested_or_unsafe_server_is_reported_once() {
     needs!(Hello);
     let server = Server::start();
-    let proxy = Proxy::editing(server.port(), |piece| {
-        if piece.is_reply() {
-            piece.replace("$7\r\nversion", "$14\r\ngarnet_version");
+    for (field, line) in [
+        ("$17\r\ndragonfly_version", "warn: locks are untested"),
+        ("$14\r\ngarnet_version", "error: two clients can hold a lock"),
+    ] {
+        let proxy = Proxy::editing(server.port(), move |piece| {
+            if piece.is_reply() {
+                piece.replace("$7\r\nversion", field);
+            }
+        });
+        for words in [["holders", "x", "y"], ["run", "x", "true"]] {
+            let ended = at(&server, proxy.port(), 0).args(&words).run();
+            assert_eq!((ended.code(), ended.err.lines().count()), (0, 1), "{}", ended.err);
+            assert!(ended.err.contains(line), "{}", ended.err);
         }
-    });
-    let ended = at(&server, proxy.port(), 0).args(&["holders", "x", "y"]).run();
-    assert_eq!((ended.code(), ended.err.matches("untested").count()), (0, 1), "{}", ended.err);
+    }
 }
 
 #[test]

@@ -25,6 +25,8 @@ pub fn micros(span: Duration) -> Moment {
 pub enum Event {
     /// Packets may have come to the server on this connection.
     Up(usize),
+    /// The server goes on with a command of this connection.
+    NextPart(usize),
     /// Packets may have come to the client on this connection.
     Down(usize),
     /// The client's operating system gives the connection up, if the host has been cut off since

@@ -4,7 +4,8 @@
 //!
 //! * [`setup`], [`scenarios`]: what is simulated. [`dice`]: the random numbers.
 //! * [`agenda`]: the next events. [`clock`]: the time of one machine.
-//! * [`node`], [`keys`], [`resp`]: the Redis node, which reads and writes bytes.
+//! * [`node`], [`keys`], [`resp`]: the Redis node, which reads and writes bytes. [`interleaving`]:
+//!   servers that run a command in parts.
 //! * [`scripts`], [`lua`]: its scripts, in Rust and in Lua.
 //! * [`network`], [`socket`]: the connections of all worlds, and their failures. [`traffic`]: their
 //!   packets as events.
@@ -35,6 +36,7 @@ mod faults;
 mod flow;
 mod heirs;
 mod host;
+mod interleaving;
 mod judge;
 mod keys;
 mod lists;

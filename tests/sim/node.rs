@@ -15,7 +15,7 @@ use crate::refusals::Refusals;
 use crate::resp::{any, bulk, int, list, push_message, push_subscription, simple};
 use crate::scripts::{Data, Engine, ScriptCache, number};
 
-type Name = Vec<u8>;
+pub type Name = Vec<u8>;
 
 const USE_KEYS: [&[u8]; 9] =
     [b"EVAL", b"EVALSHA", b"EXISTS", b"EXPIRE", b"GET", b"HDEL", b"HGETALL", b"INCR", b"SET"];
@@ -51,7 +51,7 @@ pub struct Lists {
 pub enum Ids {
     #[default]
     True,
-    /// There are none. Members then send what earlier releases send.
+    /// They are all 0. Members then send what earlier releases send.
     Untold,
     /// They are those of other connections, as behind a proxy.
     Shifted,
@@ -114,6 +114,8 @@ pub struct Node {
     /// Whether the reply to a publish comes before its message, as in Redis 7.2 and newer.
     pub reply_first: bool,
     pub echoes: Echoes,
+    /// Whether its reply to `HELLO` lacks the field `id`.
+    pub is_kvrocks: bool,
     /// `PUBSUB NUMSUB` is far too high for channels with these numbers of subscribers, as in
     /// Valkey 9.
     pub miscounts: Vec<usize>,
@@ -199,18 +201,28 @@ impl Node {
     /// Runs the commands that have come from a client.
     pub fn feed(&mut self, conn: usize, bytes: &[u8]) {
         let Some(client) = self.clients.get_mut(&conn) else { return };
-        let mut parser = take(&mut client.parser);
-        let mut input = Input(bytes);
-        while let Ok(value) = parser.parse_value(&mut input) {
-            self.execute(conn, value);
-            if !self.knows(conn) {
-                return;
+        for words in parse_commands(&mut client.parser, bytes) {
+            if self.knows(conn) {
+                self.execute(conn, &words);
             }
         }
-        assert!(input.0.is_empty(), "a client has sent bytes that are not a command");
+    }
+
+    pub fn subscribers(&self, channel: &[u8]) -> Vec<usize> {
+        self.channels.get(channel).into_iter().flatten().copied().collect()
+    }
+
+    /// Gives a client a message, whether or not it is still subscribed.
+    pub fn deliver(&mut self, conn: usize, channel: &[u8], payload: &[u8]) {
         if let Some(client) = self.clients.get_mut(&conn) {
-            client.parser = parser;
+            push_message(&mut client.out, client.is_resp3, channel, payload);
+            self.dirty.insert(conn);
         }
+    }
+
+    pub fn reply_with_count(&mut self, conn: usize, count: usize) {
+        self.reply(conn, |out| int(out, count as i64));
+        self.dirty.insert(conn);
     }
 
     /// Publishes a message from a client outside the simulation.
@@ -218,11 +230,7 @@ impl Node {
         self.publish_from(usize::MAX, channel, payload)
     }
 
-    fn execute(&mut self, conn: usize, value: Value) {
-        let Value::Array(items) = value else {
-            panic!("a command must be an array, not {value:?}")
-        };
-        let words: Vec<Name> = items.into_iter().map(text).collect();
+    fn execute(&mut self, conn: usize, words: &[Name]) {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         self.commands += 1;
         if let Some(order) = &mut self.order {
@@ -310,8 +318,13 @@ impl Node {
                 bulk(out, if garbles { b"valkey" } else { b"redis" });
                 bulk(out, if garbles { b"version" } else { b"padding" });
                 bulk(out, b"9.1.0");
-                bulk(out, if self.lists.ids == Ids::Untold { b"other" } else { b"id" });
-                int(out, conn as i64 + i64::from(self.lists.ids == Ids::Shifted));
+                bulk(out, if self.is_kvrocks { b"other" } else { b"id" });
+                let id = match self.lists.ids {
+                    Ids::Untold => 0,
+                    Ids::Shifted => conn + 1,
+                    Ids::True | Ids::NotListed => conn,
+                };
+                int(out, id as i64);
             }
             [b"PING"] => self.reply(conn, |out| simple(out, "PONG")),
             [b"CLIENT", b"SETNAME", name] => {
@@ -498,6 +511,20 @@ impl Node {
             self.kills.push(Kill { by, whom });
         }
     }
+}
+
+/// Returns the commands that these bytes complete.
+pub fn parse_commands(parser: &mut Parser, bytes: &[u8]) -> Vec<Vec<Name>> {
+    let mut input = Input(bytes);
+    let mut commands = Vec::new();
+    while let Ok(value) = parser.parse_value(&mut input) {
+        let Value::Array(items) = value else {
+            panic!("a command must be an array, not {value:?}")
+        };
+        commands.push(items.into_iter().map(text).collect());
+    }
+    assert!(input.0.is_empty(), "a client has sent bytes that are not a command");
+    commands
 }
 
 fn text(value: Value) -> Name {

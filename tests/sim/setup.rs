@@ -12,6 +12,7 @@ use crate::agenda::{MS, Moment, SECOND, micros, span};
 use crate::arrivals::Pace;
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
+use crate::interleaving::Interleaving;
 use crate::network::Buffers;
 use crate::node::{Echoes, Lists};
 
@@ -45,6 +46,7 @@ pub struct Setup {
     pub leaves_early: bool,
     pub reply_first: bool,
     pub echoes: Echoes,
+    pub interleaving: Option<Interleaving>,
     /// The numbers of subscribers at which the server counts too high.
     pub miscounts: Vec<usize>,
     pub lists: Lists,
@@ -147,6 +149,7 @@ impl Setup {
             leaves_early: dice.clone().child(0).one_in(2),
             reply_first: dice.one_in(3),
             echoes: Echoes::Intact,
+            interleaving: None,
             miscounts: Vec::new(),
             lists: Lists::default(),
             keeps_counters: !dice.one_in(4),

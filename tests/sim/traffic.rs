@@ -150,6 +150,9 @@ impl World {
                 let answer = self.network[conn].answer_syn(&mut self.node, is_listening);
                 self.send_down(conn, answer);
             }
+            _ if self.setup.interleaving.is_some() && self.node.knows(conn) => {
+                self.interleave(conn, &packet)
+            }
             Packet::Data(bytes) if self.node.knows(conn) => {
                 self.node.keys.advance(self.server_clock.elapsed(self.now));
                 self.node.feed(conn, &bytes);
@@ -168,7 +171,7 @@ impl World {
 
     /// Ends a connection in the server. The client learns it from the packet `last`, if there is
     /// one.
-    fn drop_from_server(&mut self, conn: usize, last: Option<Packet>) {
+    pub fn drop_from_server(&mut self, conn: usize, last: Option<Packet>) {
         self.node.drop_client(conn);
         if let Some(last) = last {
             self.send_down(conn, last);

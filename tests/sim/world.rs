@@ -12,6 +12,7 @@ use crate::contention::ContentionMemory;
 use crate::dice::Dice;
 use crate::faults::ALL_FAULTS;
 use crate::host::{Actor, Doing, Host};
+use crate::interleaving::{Backlogs, Interleaving};
 use crate::judge::Judge;
 use crate::network::{Network, Packet};
 use crate::node::Node;
@@ -48,6 +49,7 @@ pub struct World {
     pub server_clock: Clock,
     pub agenda: Agenda,
     pub node: Node,
+    pub backlogs: Backlogs,
     /// The packets that have come while the server is stalled.
     pub stalled: Option<Vec<(usize, Packet)>>,
     pub stalled_since: Moment,
@@ -99,6 +101,7 @@ impl World {
         let mut node = Node::default();
         node.reply_first = setup.reply_first;
         node.echoes = setup.echoes;
+        node.is_kvrocks = setup.interleaving == Some(Interleaving::ChannelsAndMessages);
         node.lists = setup.lists;
         node.miscounts.clone_from(&setup.miscounts);
         Self {
@@ -106,6 +109,7 @@ impl World {
             server_clock: Clock::draw(&mut dice, setup.drifts),
             agenda: Agenda::default(),
             node,
+            backlogs: Backlogs::default(),
             stalled: None,
             stalled_since: 0,
             down: false,
@@ -247,6 +251,7 @@ impl World {
         }
         match event {
             Event::Up(conn) => self.up_arrives(conn),
+            Event::NextPart(conn) => self.run_parts(conn),
             Event::Down(conn) => self.down_arrives(conn),
             Event::GiveUp { conn, since } => self.give_up(conn, since),
             Event::Visit { host, line, .. } => self.visit(host, line),

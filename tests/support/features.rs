@@ -61,6 +61,8 @@ pub enum Feature {
     ScriptsAwaitReplicas,
     /// 7.0. Locks in a cluster need it.
     ShardedPubsub,
+    /// Valkey 9.1: rules such as `db=1`.
+    DatabaseRules,
     /// A server without free memory accepts `SUBSCRIBE`. Redis 8.8 does not.
     SubscribeWhenFull,
     /// `PUBSUB NUMSUB` is always right. That of Valkey 9 is not.
@@ -95,6 +97,7 @@ impl Feature {
             Self::SlowLoading => accepts("CONFIG SET loading-process-events-interval-bytes 1024"),
             Self::Subcommands => accepts("ACL SETUSER ann +@all -client|list"),
             Self::KeyPermissions => accepts("ACL SETUSER ann %RW~jobs"),
+            Self::DatabaseRules => accepts("ACL SETUSER ann db=1"),
             Self::ConditionalExpiry => accepts("EXPIRE jobs 1 GT"),
             Self::DryRun => accepts("ACL DRYRUN default PING"),
             Self::ClientEviction => server.has_setting("maxmemory-clients"),

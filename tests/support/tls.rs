@@ -37,10 +37,15 @@ pub struct Authority {
 
 impl Authority {
     pub fn new() -> Self {
+        Self::with_constraint(IsCa::Ca(BasicConstraints::Unconstrained))
+    }
+
+    /// Signs certificates whether or not its own says that it is a CA.
+    pub fn with_constraint(is_ca: IsCa) -> Self {
         let dir = TempDir::new().unwrap();
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "authority");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.is_ca = is_ca;
         let key = KeyPair::generate().unwrap();
         let certificate = params.self_signed(&key).unwrap();
         std::fs::write(dir.path().join("ca.pem"), certificate.pem()).unwrap();

@@ -44,8 +44,12 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
     let mut trial = (status(&findings) != exit::DANGER)
         .then(|| logging::muted(|| client.try_a_lock(arguments.lock.as_deref(), &limit)));
     let verdict = trial.as_ref().map_or(SKIPPED, trial_word);
-    // A trial that could not be finished must not change the exit status.
-    findings.extend(trial.take_if(|trial| trial.severity >= Severity::Warning));
+    // A skipped trial must not change the exit status.
+    findings.extend(trial.take_if(|trial| trial.severity != Severity::Fine && !is_skipped(trial)));
+    if status(&findings) != exit::DANGER {
+        findings
+            .extend(logging::muted(|| client.look_for_masters(arguments.lock.as_deref(), &limit)));
+    }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let text = if arguments.json {
         format!("{}\n", as_json(&findings, verdict, usage.as_ref()))
@@ -114,7 +118,12 @@ fn word(severity: Severity) -> &'static str {
 }
 
 fn trial_word(trial: &Finding) -> &'static str {
-    if trial.severity == Severity::Unclear { SKIPPED } else { word(trial.severity) }
+    if is_skipped(trial) { SKIPPED } else { word(trial.severity) }
+}
+
+/// Whether the trial has found out nothing about the server, as without rights or time.
+fn is_skipped(trial: &Finding) -> bool {
+    trial.severity == Severity::Unclear && trial.subject == "trial"
 }
 
 fn as_text(findings: &[Finding], trial: Option<&Finding>, usage: Option<&Usage>) -> String {

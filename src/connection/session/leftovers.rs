@@ -91,7 +91,9 @@ impl Leftovers {
         for leftover in self.locks.values_mut().filter(|leftover| leftover.in_flight.is_none()) {
             let mut commands = Commands::of(&leftover.names);
             let channels = take(&mut leftover.channels);
-            commands.leave_line(&Vec::from_iter(channels.iter().map(Name::from)), true);
+            let mut channels = Vec::from_iter(channels.iter().map(Name::from));
+            leftover.names.put_lock_channel_last(&mut channels);
+            commands.leave_line(&channels, true);
             leftover.in_flight = Some(take(&mut leftover.awaiting));
             let owner = Owner { names: leftover.names.clone(), serial: SERIAL };
             stream.queue_as(Priority::Poll, &mut commands, now, &owner);

@@ -94,8 +94,9 @@ pub(super) struct Waiting {
     /// their answers. The reap scan is also timed from here, or constant coming and going could put
     /// it off for ever.
     pub(super) hurried_since: Option<Time>,
-    /// Whether a foreign member has pinged, or a holder has returned, since the latest ping. That
-    /// ping may have missed this member, so its answers must not lead to a grant.
+    /// Whether the latest ping may have missed a member, so that its answers must not lead to a
+    /// grant. Since that ping, a foreign member has pinged, or a holder has returned, or a rival
+    /// ahead has pinged before an echo that may be late.
     pub(super) needs_new_ping: bool,
     pub(super) counted_at: Time,
     /// The last change in the queue: a member left, or all members had answered.

@@ -57,6 +57,7 @@ pub(super) fn of_login(
     }
     let what = match refusal.reason {
         Reason::WrongPassword | Reason::NotLoggedIn => "does not accept the user or the password",
+        Reason::Forbidden(Lacks::Database) => "denies this user the database",
         Reason::Forbidden(_) => "denies this user the login commands",
         Reason::ProtectedMode => "refuses connections from this host",
         Reason::NoSuchDatabase => "does not have the database",
@@ -98,6 +99,7 @@ pub(crate) fn of_script(
         (Reason::Forbidden(lacks) | Reason::ForbiddenInScript(lacks), command) => {
             match (lacks, command) {
                 (Lacks::Name, _) => denied(rule::in_topology(keys, in_cluster)),
+                (Lacks::Database, _) => (Status::Denied, format!("; {}", rule::OTHER_DATABASE)),
                 (Lacks::Command, Some(command)) => denied(&format!("+{command}")),
                 (Lacks::Command, None) => denied(rule::SCRIPT),
             }

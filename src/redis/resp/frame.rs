@@ -18,6 +18,9 @@ const MAX_PAYLOAD: usize = 64 * 1024;
 /// One thing that the server sent.
 #[derive(Debug)]
 pub(crate) enum Frame {
+    /// Many bytes have come without completing another frame. The caller may attend to its
+    /// deadlines, and then has to read on.
+    Unfinished,
     /// The content of a reply.
     Answer(Answer),
     /// The member counts that one command has made for several waiters.

@@ -13,28 +13,38 @@ pub(crate) enum Product {
     /// Redis and its forks, or a server that does not tell.
     #[default]
     Redis,
-    /// Like [`Untested`](Self::Untested). It also refuses `TYPE` in `CLIENT LIST` and
+    /// Like [`Other`](Self::Other). It also refuses `TYPE` in `CLIENT LIST` and
     /// `CLIENT KILL`.
     Dragonfly,
-    /// Another implementation, such as Garnet. Members may come and go during one command or
-    /// script.
-    Untested,
+    /// Another implementation, such as Garnet or Kvrocks. Members may come and go during one command
+    /// or script.
+    Other,
 }
 
 impl Product {
     /// Reads the reply to `HELLO`.
     pub(crate) fn of(hello: &Value) -> Self {
         match untested_name(hello).as_deref() {
+            None if only_claims_to_be_redis(hello) => Self::Other,
             None => Self::Redis,
             Some("dragonfly") => Self::Dragonfly,
-            Some(_) => Self::Untested,
+            Some(_) => Self::Other,
         }
     }
 
-    /// Whether all counts of one command or script are from the same moment.
-    pub(super) fn counts_atomically(self) -> bool {
+    /// Whether the server runs one command or script at a time. All its counts are then from the
+    /// same moment, and all members get messages in the same order.
+    pub(crate) fn is_serial(self) -> bool {
         self == Self::Redis
     }
+}
+
+/// Whether the server calls itself `redis` in a reply that no version of Redis sends, as Kvrocks
+/// does. `HELLO` came with Redis 6, and has always had the field `id`.
+fn only_claims_to_be_redis(hello: &Value) -> bool {
+    let has_id = fields(hello).any(|(key, _)| is_named(key, "id"));
+    let is_too_old = version(hello).is_some_and(|[major, ..]| major < 6);
+    field(hello, "server").is_some_and(|name| name == "redis") && (is_too_old || !has_id)
 }
 
 /// The name of the server's product. `None` if it is one of [`TESTED`], or if the server does not
@@ -48,8 +58,11 @@ pub(crate) fn untested_name(hello: &Value) -> Option<String> {
 
 /// A field of the reply that is a text.
 pub(crate) fn field(hello: &Value, name: &str) -> Option<String> {
-    let is_it = |key: &Value| matches!(key, Value::BulkString(key) if key == name.as_bytes());
-    fields(hello).find(|(key, _)| is_it(key)).and_then(|(_, value)| text_of(value))
+    fields(hello).find(|(key, _)| is_named(key, name)).and_then(|(_, value)| text_of(value))
+}
+
+fn is_named(key: &Value, name: &str) -> bool {
+    matches!(key, Value::BulkString(key) if key == name.as_bytes())
 }
 
 /// The server's id of the connection.

@@ -6,10 +6,14 @@ use std::fmt;
 use redis::Value;
 
 use super::login::Login;
+use super::rule;
 use crate::base::error::{Cause, Error, Status};
 
 /// Longer texts are cut to this number of characters.
 const MAX_SHOWN: usize = 300;
+
+/// The words with which Valkey denies a database. Only a dry run adds the database's number.
+const DATABASE_DENIED: &str = "permissions to access database";
 
 /// An error that a server has sent. `Display` shows the part that is fit for a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +100,8 @@ pub(crate) enum Lacks {
     Command,
     /// A pattern for a key or a channel.
     Name,
+    /// The connection's database, or the one that it selects. Valkey 9.1 has such rules.
+    Database,
 }
 
 /// A command that an error names.
@@ -124,6 +130,19 @@ impl Refusal {
     pub(crate) fn of(reply: &Value) -> Option<Self> {
         let Value::ServerError(error) = reply else { return None };
         Some(Self::new(&format!("{} {}", error.code(), error.details().unwrap_or_default())))
+    }
+
+    /// Adds the number of the connection's database, if the server denies that without naming it.
+    pub(crate) fn in_database(mut self, database: i64) -> Self {
+        if let Reason::Forbidden(Lacks::Database) | Reason::ForbiddenInScript(Lacks::Database) =
+            self.reason
+        {
+            let named = format!("{DATABASE_DENIED} {database}");
+            if !self.line.contains(&named) {
+                self.line = self.line.replacen(DATABASE_DENIED, &named, 1).into();
+            }
+        }
+        self
     }
 
     /// The refusal that `ACL DRYRUN` predicts. Its reply is a text, and not an error. `None` if the
@@ -190,6 +209,7 @@ impl Refusal {
     /// reason.
     pub(crate) fn missing_rule(&self, rule: &str) -> String {
         match self.reason {
+            Reason::Forbidden(Lacks::Database) => format!("; {}", rule::OTHER_DATABASE),
             Reason::Forbidden(_) => format!(" (missing rule: {rule})"),
             _ => String::new(),
         }
@@ -215,7 +235,13 @@ fn classify(code: &str, words: &str) -> Reason {
     let begins = |starts: &[&str]| starts.iter().any(|start| words.starts_with(start));
     // Redis writes "unknown" in lower case. Other servers do not.
     let lower = words.to_ascii_lowercase();
-    let lacks = if has(&["access"]) { Lacks::Name } else { Lacks::Command };
+    let lacks = if has(&[DATABASE_DENIED]) {
+        Lacks::Database
+    } else if has(&["access"]) {
+        Lacks::Name
+    } else {
+        Lacks::Command
+    };
     match code {
         "WRONGPASS" => WrongPassword,
         "NOAUTH" => NotLoggedIn,
@@ -340,7 +366,9 @@ fn without_arguments(line: &str) -> &str {
 /// `data-access` would change what the error means.
 fn without_names(words: &str) -> String {
     // The name of a key or a channel comes after these words.
-    let words = words.split_inclusive("permissions to access").next().unwrap_or_default();
+    let start = words.split_inclusive("permissions to access").next().unwrap_or_default();
+    let with_database = format!("{start} database");
+    let words = if words.starts_with(&with_database) { &with_database } else { start };
     // A user's name has no spaces. The forms are "User NAME has no permissions" and "User 'NAME'
     // not found".
     match words.split_once(" has no ") {

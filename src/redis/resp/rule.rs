@@ -26,6 +26,8 @@ pub(crate) const HELLO: &str = "+hello";
 /// Needed only at servers without `HELLO`.
 pub(crate) const ROLE: &str = "+role";
 pub(crate) const DATABASE: &str = "+select";
+/// The remedy if Valkey's rule `db=` denies the database.
+pub(crate) const OTHER_DATABASE: &str = "put a database that this user may use into the URL";
 /// `NAME` stands for the lock's name, or for the common beginning of several names.
 pub(crate) const CHANNELS: &str = "&NAME*";
 pub(crate) const KEY: &str = "~NAME*-fence";

@@ -161,11 +161,12 @@ impl Claims {
         &mut self,
         expect: Expect,
         reply: &Value,
+        refusal: Option<&Refusal>,
         now: Instant,
     ) -> Option<Result<Answer>> {
         match (expect, reply) {
             (Expect::Claimed { id, is_renewal, part }, _) => {
-                Some(match self.claimed(id, part, reply, now) {
+                Some(match self.claimed(id, part, reply, refusal, now) {
                     Err(why) if is_renewal => Ok(Answer::Claimed(id, Err(Box::new(why)))),
                     answer => answer,
                 })
@@ -190,10 +191,11 @@ impl Claims {
         id: HolderId,
         part: ClaimPart,
         reply: &Value,
+        refusal: Option<&Refusal>,
         now: Instant,
     ) -> Result<Answer> {
         let info = || text_of(reply).unwrap_or_default();
-        match (part, Refusal::of(reply)) {
+        match (part, refusal) {
             (ClaimPart::Sentinels, Some(refusal)) if !refusal.reason.is_final() => {}
             (ClaimPart::Sentinels, _) => self.sentinels = Some(members_of(reply).unwrap_or(0)),
             (ClaimPart::Script { .. }, Some(refusal)) => {
@@ -201,7 +203,7 @@ impl Claims {
                 if refusal.reason == Reason::TooFewReplicas {
                     self.lacks_replicas_since.get_or_insert(now);
                 }
-                return Ok(Answer::Claimed(id, Ok(self.refused(&refusal)?)));
+                return Ok(Answer::Claimed(id, Ok(self.refused(refusal)?)));
             }
             (ClaimPart::Script { is_extended }, _) => {
                 let strange = || {

@@ -18,12 +18,16 @@ pub(crate) enum ConnectionError {
     /// The server sent something that is not RESP, or not an answer to the command. `true` if it
     /// has sent no valid reply before.
     Garbage(bool),
+    /// One reply or message needs more than this much memory.
+    ReplyTooLarge { megabytes: u64 },
     /// The server garbled a message that the connection published to itself. The next connection
     /// uses RESP2.
     GarbledEcho,
     /// The server confirmed a subscription in the form of RESP2, although the connection speaks
     /// RESP3. The next connection uses RESP2.
     ConfirmedWithArray,
+    /// The server has accepted `HELLO 3`, but sent its reply or a message in the form of RESP2.
+    IgnoresResp3,
     /// The server refused a command that has to succeed.
     Refused(Error),
     /// The server is not the master of the lock's slot, or does not know whether it is.
@@ -64,9 +68,17 @@ impl ConnectionError {
                 );
                 Error::new(Status::Disconnected, text)
             }
+            Self::IgnoresResp3 => {
+                let text = format!("{server} answers as in RESP2; add protocol=resp2 to the URL");
+                Error::new(Status::NotRedis, text)
+            }
             Self::GarbledEcho => {
                 let text = format!("{server} garbled a message; set {GARBLING_SETTING} to 0 there");
                 Error::new(Status::Disconnected, text)
+            }
+            Self::ReplyTooLarge { megabytes } => {
+                let text = format!("{server} sent a reply of more than {megabytes} MB");
+                Error::new(Status::NotRedis, text)
             }
             Self::Garbage(true) => {
                 Error::new(Status::NotRedis, format!("{server} is not a Redis server{hint}"))

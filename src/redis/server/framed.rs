@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use redis::{Parser, Value};
 
 use super::connection_error::ConnectionError;
+use super::reply_size::ReplySize;
 use crate::redis::resp::{Match, compare};
 use crate::redis::transport::Transport;
 
@@ -14,6 +15,19 @@ const MAX_BACKLOG: usize = 8 * 1024 * 1024;
 /// The buffer size for the first read from the socket. The replies to one acquire almost always
 /// fit. If more has arrived, the parser reads the rest in larger pieces.
 const FIRST_READ: usize = 1024;
+
+/// How many bytes are read before the caller gets control back, even in the middle of a value.
+/// Otherwise a peer that keeps sending would put off its deadlines, and all other connections.
+pub(super) const READ_AT_ONCE: u64 = 64 * 1024;
+
+/// What the parser has made of the received bytes.
+pub(super) enum Parsed {
+    Value(Value),
+    /// A long value is still incomplete, and more of it may have arrived.
+    Unfinished,
+    /// All bytes are read, and no value is complete.
+    Nothing,
+}
 
 /// A transport with its parser and its write buffer.
 pub(super) struct Framed<T> {
@@ -27,6 +41,7 @@ pub(super) struct Framed<T> {
     parser_is_dry: bool,
     /// How many bytes the parser has got so far.
     pub(super) parsed: u64,
+    reply_size: ReplySize,
 }
 
 impl<T: Transport> Framed<T> {
@@ -38,6 +53,7 @@ impl<T: Transport> Framed<T> {
             parser: Parser::new(),
             parser_is_dry: true,
             parsed: 0,
+            reply_size: ReplySize::first(),
         }
     }
 
@@ -108,27 +124,36 @@ impl<T: Transport> Framed<T> {
         }
     }
 
-    /// The next value, if it is complete. `early` says that the server has sent no valid reply
-    /// before.
-    pub(super) fn next_value(&mut self, early: bool) -> Result<Option<Value>, ConnectionError> {
+    /// Reads the next value. `early` says that the server has sent no valid reply before.
+    pub(super) fn next_value(&mut self, early: bool) -> Result<Parsed, ConnectionError> {
         if !self.transport.is_connected() {
-            return Ok(None);
+            return Ok(Parsed::Nothing);
         }
         // In most cases nothing has arrived. It costs less to find that out without the parser.
         if self.parser_is_dry && self.received.is_empty() && !self.receive()? {
-            return Ok(None);
+            return Ok(Parsed::Nothing);
         }
-        let mut input =
-            ParserInput { received: &mut self.received, transport: &mut self.transport, end: None };
-        let mut counted = input.by_ref().take(u64::MAX);
-        let parsed = self.parser.parse_value(&mut counted);
-        self.parsed += u64::MAX - counted.limit();
-        let end = input.end;
+        let mut input = ParserInput {
+            received: &mut self.received,
+            transport: &mut self.transport,
+            reply_size: &mut self.reply_size,
+            count: 0,
+            end: None,
+        };
+        let parsed = self.parser.parse_value(&mut input);
+        let ParserInput { count, end, .. } = input;
+        self.parsed += count;
         self.parser_is_dry = parsed.is_err();
         match (parsed, end) {
-            (Ok(value), _) => Ok(Some(value)),
-            (Err(_), Some(EmptyRead::Dry)) => Ok(None),
+            (Ok(value), _) => {
+                self.reply_size = ReplySize::later();
+                Ok(Parsed::Value(value))
+            }
             (Err(_), Some(EmptyRead::Closed(error))) => Err(ConnectionError::Closed(error)),
+            (Err(_), Some(EmptyRead::Dry)) => self.reply_size.check().map(|()| Parsed::Nothing),
+            (Err(_), Some(EmptyRead::Paused)) => {
+                self.reply_size.check().map(|()| Parsed::Unfinished)
+            }
             (Err(_), None) => Err(ConnectionError::Garbage(early)),
         }
     }
@@ -141,7 +166,7 @@ impl<T: Transport> Framed<T> {
                 self.received.extend_from_slice(&buffer[..count]);
                 Ok(true)
             }
-            Err(EmptyRead::Dry) => Ok(false),
+            Err(EmptyRead::Dry | EmptyRead::Paused) => Ok(false),
             Err(EmptyRead::Closed(error)) => Err(ConnectionError::Closed(error)),
         }
     }
@@ -150,6 +175,8 @@ impl<T: Transport> Framed<T> {
 /// Why a read has returned no bytes.
 enum EmptyRead {
     Dry,
+    /// The parser has had [`READ_AT_ONCE`] bytes in this call.
+    Paused,
     Closed(Option<io::Error>),
 }
 
@@ -170,20 +197,39 @@ fn read(transport: &mut impl Transport, buffer: &mut [u8]) -> Result<usize, Empt
 struct ParserInput<'a, T> {
     received: &'a mut Vec<u8>,
     transport: &'a mut T,
+    reply_size: &'a mut ReplySize,
+    /// How many bytes the parser has read from this input.
+    count: u64,
     end: Option<EmptyRead>,
 }
 
-impl<T: Transport> Read for ParserInput<'_, T> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+impl<T: Transport> ParserInput<'_, T> {
+    fn fill(&mut self, buffer: &mut [u8]) -> Result<usize, EmptyRead> {
         if !self.received.is_empty() {
             let count = self.received.len().min(buffer.len());
             buffer[..count].copy_from_slice(&self.received[..count]);
             self.received.drain(..count);
             return Ok(count);
         }
-        read(self.transport, buffer).map_err(|end| {
-            self.end = Some(end);
-            io::ErrorKind::WouldBlock.into()
-        })
+        if self.count >= READ_AT_ONCE {
+            return Err(EmptyRead::Paused);
+        }
+        read(self.transport, buffer)
+    }
+}
+
+impl<T: Transport> Read for ParserInput<'_, T> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.fill(buffer) {
+            Ok(count) => {
+                self.count += count as u64;
+                self.reply_size.add(&buffer[..count]);
+                Ok(count)
+            }
+            Err(end) => {
+                self.end = Some(end);
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+        }
     }
 }

@@ -56,7 +56,11 @@ impl KeyCheckSupport {
             log::debug!(answer = answer.as_str(); "this client cannot see reservations");
             // Stop checking for a while, unless the refusal is only about this lock's keys. The
             // keys of other locks on the connection may still be readable.
-            if !matches!(refusal.reason, Reason::Forbidden(Lacks::Name) | Reason::Moved) {
+            let is_about_keys = matches!(
+                refusal.reason,
+                Reason::Forbidden(Lacks::Name | Lacks::Database) | Reason::Moved
+            );
+            if !is_about_keys {
                 self.blind_until = Some(now + BLIND_FOR);
             }
         }

@@ -31,6 +31,8 @@ mod memory_policy;
 mod naming;
 mod node_timeout;
 mod redirect;
+mod reply_size;
+mod reported_role;
 mod resp2;
 mod resp_stream;
 mod role;

@@ -16,7 +16,7 @@ use redis::Value;
 use super::cluster_node::NodeCheck;
 use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
 use super::server::Server;
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::{Cause, Error, Result, Status};
 use crate::base::first_time::warn_once;
 use crate::protocol::Names;
 use crate::redis::resp::{
@@ -203,7 +203,7 @@ impl RoleWatch {
         };
         match role.as_deref() {
             None => self.note_refusal(question, reply),
-            Some("master" | "primary") => {
+            Some(role) if names_master(role) => {
                 self.question = self.question.or(Some(question));
                 self.may_refuse = false;
             }
@@ -242,19 +242,24 @@ impl RoleWatch {
     }
 }
 
+pub(super) fn names_master(role: &str) -> bool {
+    matches!(role, "master" | "primary")
+}
+
 fn is_read_only(reply: &Value) -> bool {
     Refusal::of(reply).is_some_and(|refusal| refusal.reason == Reason::ReadOnly)
 }
 
 /// The error for a server that is no master. Its status allows a retry: there will be another
 /// master, or the sentinels or the name service have not noticed the failover yet.
-fn not_the_master(role: &str, mode: Option<&str>) -> Error {
-    let what = match role {
+pub(super) fn not_the_master(role: &str, mode: Option<&str>) -> Error {
+    let (what, cause) = match role {
         "sentinel" => return failure::of_sentinel(Status::Server),
-        "replica" | "slave" => "is a replica".to_owned(),
-        role => format!("has the role {}", refusal::clean(role)),
+        "replica" | "slave" => ("is a replica".to_owned(), Some(Cause::Replica)),
+        role => (format!("has the role {}", refusal::clean(role)), None),
     };
     let hint =
         if mode == Some("cluster") { "; it is a cluster node: use redis-cluster://" } else { "" };
     Error::new(Status::Server, format!("the server {what}, and locks need the master{hint}"))
+        .caused_by(cause)
 }

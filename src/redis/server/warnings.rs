@@ -4,7 +4,7 @@
 use redis::Value;
 
 use crate::base::error::Status;
-use crate::base::first_time::warn_once;
+use crate::base::first_time::{FirstTime, warn_once};
 use crate::redis::resp::{Refusal, Warning, failure, hello, rule};
 
 pub(super) fn warn_of_refusal(warning: Warning, refusal: &Refusal, in_cluster: bool) {
@@ -27,9 +27,20 @@ pub(super) fn warn_of_refusal(warning: Warning, refusal: &Refusal, in_cluster: b
     }
 }
 
-pub(super) fn warn_if_untested(hello: &Value) {
-    if let Some(name) = hello::untested_name(hello) {
-        warn_once!(target: "portalock::setup", server = name.as_str(); "locks are untested on this kind of server");
+/// Warns of a kind of server on which locks are unsafe, or untested.
+pub(super) fn warn_of_product(hello: &Value) {
+    static GARNET: FirstTime = FirstTime::new();
+    match hello::untested_name(hello).as_deref() {
+        None => {}
+        Some(server @ "garnet") => GARNET.call_once(|| {
+            log::error!(
+                target: "portalock::setup", server;
+                "two clients can hold a lock at once on this kind of server; use Redis or Valkey"
+            );
+        }),
+        Some(server) => {
+            warn_once!(target: "portalock::setup", server; "locks are untested on this kind of server");
+        }
     }
 }
 

@@ -9,6 +9,8 @@
 //! implements it in production, and [`Address`], to which a stream connects.
 
 mod address;
+#[cfg(feature = "tls")]
+mod basic_constraints;
 mod local;
 #[cfg(feature = "tls")]
 mod pem;

@@ -100,11 +100,7 @@ impl Loaded {
             None
         } else {
             let (roots, listed) = roots(options.ca_file.as_deref())?;
-            let by_authority =
-                WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone())
-                    .build()
-                    .map_err(|error| Error::new(Status::Internal, format!("no TLS: {error}")))?;
-            Some(Arc::new(Verifier { by_authority, listed }))
+            Some(Arc::new(Verifier::new(roots, listed, provider.signature_verification_algorithms)))
         };
         let judge: Arc<dyn ServerCertVerifier> = match &verifier {
             Some(verifier) => verifier.clone(),

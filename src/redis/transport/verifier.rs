@@ -1,18 +1,39 @@
 //! Checks a server's certificate: a trusted CA has signed it, or it is itself in `tls_ca_file`.
 
-use std::sync::Arc;
-
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+use super::basic_constraints::denies_being_ca;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
-    pub(super) by_authority: Arc<WebPkiServerVerifier>,
+    /// The CAs that may vouch for a server.
+    roots: RootCertStore,
     /// The certificates in `tls_ca_file`.
-    pub(super) listed: Vec<CertificateDer<'static>>,
+    listed: Vec<CertificateDer<'static>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    /// Trusts `roots`, except for the `listed` certificates that have `CA:FALSE`. webpki would take
+    /// those for CAs too, and one server's key could then vouch for any other host.
+    pub(super) fn new(
+        mut roots: RootCertStore,
+        listed: Vec<CertificateDer<'static>>,
+        algorithms: WebPkiSupportedAlgorithms,
+    ) -> Self {
+        if !listed.is_empty() {
+            roots = RootCertStore::empty();
+            roots.add_parsable_certificates(
+                listed.iter().filter(|certificate| !denies_being_ca(certificate)).cloned(),
+            );
+        }
+        Self { roots, listed, algorithms }
+    }
 }
 
 impl ServerCertVerifier for Verifier {
@@ -21,18 +42,30 @@ impl ServerCertVerifier for Verifier {
         own: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.by_authority.verify_server_cert(own, chain, name, ocsp_response, now) {
-            Err(Error::InvalidCertificate(fault))
-                if lacks_only_an_issuer(&fault) && self.listed.iter().any(|one| one == own) =>
-            {
-                verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
-                Ok(ServerCertVerified::assertion())
+        let parsed = ParsedCertificate::try_from(own)?;
+        let verify = |roots, chain| {
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                roots,
+                chain,
+                now,
+                self.algorithms.all,
+            )
+        };
+        if self.listed.iter().any(|one| one == own) {
+            // Name no possible issuer: one with the same name and another key would be a fault.
+            match verify(&RootCertStore::empty(), &[]) {
+                Err(Error::InvalidCertificate(fault)) if lacks_only_an_issuer(&fault) => {}
+                verdict => verdict?,
             }
-            verdict => verdict,
+        } else {
+            verify(&self.roots, chain)?;
         }
+        verify_server_name(&parsed, name)?;
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -41,7 +74,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_authority.verify_tls12_signature(message, certificate, signed)
+        verify_tls12_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -50,11 +83,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_authority.verify_tls13_signature(message, certificate, signed)
+        verify_tls13_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_authority.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 

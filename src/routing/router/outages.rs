@@ -39,7 +39,7 @@ struct Outage {
 }
 
 impl Outages {
-    /// Notes that no server has answered at this address.
+    /// Notes that no server has answered at this address, or only a replica.
     pub fn note_miss(&mut self, address: &Address) {
         self.missed.retain(|other| !other.is_same(address));
         self.missed.push(address.clone());

@@ -18,6 +18,9 @@ use crate::redis::transport::{Address, Found, Location};
 /// The router of one client. After each call, take its outputs with [`poll`](Self::poll).
 pub struct Router<C> {
     routes: Routes,
+    /// Whether the URL promises that its host name leads to one process only. An open connection
+    /// then needs no recent look-up.
+    is_fixed: bool,
     /// The addresses at which connections fail.
     pub outages: Outages,
     /// The callers that wait for a worker. They need no timer: each question of a worker has a time
@@ -52,7 +55,18 @@ impl<C> Router<C> {
     }
 
     fn new(routes: Routes) -> Self {
-        Self { routes, outages: Outages::default(), waiting: Vec::new(), outputs: VecDeque::new() }
+        Self {
+            routes,
+            is_fixed: false,
+            outages: Outages::default(),
+            waiting: Vec::new(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Notes that the URL has `fixed_server=yes`.
+    pub fn fix_server(&mut self) {
+        self.is_fixed = true;
     }
 
     /// The next work for the driver.
@@ -194,7 +208,8 @@ impl<C> Router<C> {
         match &self.routes {
             Routes::Single(location, _) if !location.needs_lookup() => Some(true),
             Routes::Single(_, latest) => {
-                latest.as_ref().filter(|found| found.is_fresh(now)).map(|found| found.has(address))
+                let valid = latest.as_ref().filter(|found| self.is_fixed || found.is_fresh(now));
+                valid.map(|found| found.has(address))
             }
             Routes::Sentinels(sentinels) => Some(sentinels.leads_to_master(address)),
             Routes::Cluster(cluster) => cluster.leads_to(slot, address),

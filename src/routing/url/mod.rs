@@ -141,7 +141,9 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     let mut login = target.login().get();
     parameters.set_login(&mut login, kind)?;
     target.login().set(login);
-    target.access.is_fixed = is_fixed;
+    if is_fixed {
+        target.fix_server();
+    }
     // A memory server has no shards, and its scripts take no further key.
     target.access.has_sharding_proxy = parameters.switch("sharding_proxy")? && kind != Kind::Memory;
     target.reservation_times.set_least(least);

@@ -71,3 +71,24 @@ fn writers_never_hold_while_forty_readers_come_and_go() {
     }
     writer.acquire(Wait::For(LONG)).unwrap();
 }
+
+/// Some servers and proxies end the subscriptions of a leave, or of a closed connection, one by one.
+#[test]
+fn tries_of_readers_never_pass_a_writer_while_other_readers_leave() {
+    let server = Server::start();
+    let writer = patient_lock(&server);
+    writer.acquire(Wait::For(LONG)).unwrap();
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                for _ in 0..10 {
+                    let reader = patient_lock(&server);
+                    for _ in 0..10 {
+                        assert!(reader.try_acquire_shared().is_err());
+                    }
+                }
+            });
+        }
+    });
+    writer.verify(LONG).unwrap();
+}

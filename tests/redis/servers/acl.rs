@@ -2,6 +2,7 @@
 //! and the error names a missing rule.
 
 mod changes;
+mod databases;
 mod effects;
 mod published;
 mod rotation;

@@ -220,6 +220,30 @@ fn a_pooled_connection_to_an_old_address_is_not_used() {
     }
 }
 
+#[test]
+fn only_with_fixed_server_does_an_open_connection_need_no_look_up() {
+    let Some(cable) = Cable::try_new() else { return };
+    let (_before, _after, url) = before_and_after(&cable);
+    let cases = [("?fixed_server=yes", "got x"), ("", "Unreachable")];
+    let mut workers = Vec::new();
+    for (query, answer) in cases {
+        for options in [&[][..], &["shared=1"]] {
+            let name = format!("jobs-{}", workers.len());
+            let url = format!("{url}{query}");
+            let mut worker = Worker::spawn_under(&cable.at_near(), &url, &name, options, &[]);
+            worker.expect("x 5000", "got x");
+            worker.expect("r", "released");
+            workers.push((worker, answer));
+        }
+    }
+    cable.hosts("");
+    // The client trusts an address for 2 s.
+    std::thread::sleep(ms(2_500));
+    for (worker, answer) in &mut workers {
+        worker.expect("try", answer);
+    }
+}
+
 /// The host name has an address of each family, and the server listens at one of them.
 #[test]
 fn a_server_is_found_at_either_address_family() {

@@ -2,6 +2,7 @@
 
 mod acl;
 mod doctor;
+mod endless_replies;
 mod garbling;
 mod managed;
 mod other_servers;

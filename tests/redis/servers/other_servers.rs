@@ -40,8 +40,20 @@ fn readers_never_hold_beside_a_writer_if_counts_are_from_different_moments() {
     let server = Server::start();
     let readers = |count: u8| format!("jobs-{:032x}\r\n:{count}\r\n", 2);
     let writer = lone_lock(&server.url(), "jobs");
-    for (product, query) in [("dragonfly", ""), ("garnet", ""), ("garnet", "?protocol=resp2")] {
-        let url = imitate(&server, vec![], vec![named(product), (readers(1), readers(2))]) + query;
+    let version = server.run::<Vec<redis::Value>>(&["HELLO", "2"]).swap_remove(3);
+    let version: String = redis::from_redis_value(version).unwrap();
+    let as_redis = [word("valkey", "redis"), word("redict", "redis")];
+    for (hello, query) in [
+        (named("dragonfly"), ""),
+        (named("garnet"), ""),
+        (named("garnet"), "?protocol=resp2"),
+        // Kvrocks has both of these signs.
+        (word("id", "no"), "?protocol=resp2"),
+        (word(&version, "4.0.0"), ""),
+    ] {
+        let product = hello.1.clone();
+        let replies = [&as_redis[..], &[hello, (readers(1), readers(2))]].concat();
+        let url = imitate(&server, vec![], replies) + query;
         let reader = lone_lock(&url, "jobs");
         writer.acquire(Wait::For(LONG)).unwrap();
         assert_eq!(status(reader.try_acquire_shared()), Status::Locked, "{product}");
@@ -72,14 +84,38 @@ fn silent_members_are_reaped_without_the_filter_that_dragonfly_refuses() {
 fn the_doctor_knows_an_untested_server_without_info() {
     needs!(Hello);
     let server = Server::with(&[("rename-command", "INFO hidden")]);
-    for product in ["dragonfly", "garnet"] {
+    for (product, severity) in [("dragonfly", Severity::Warning), ("garnet", Severity::Danger)] {
         let found = problems(&imitate(&server, vec![], vec![named(product)]), None);
         let finding = found.iter().find(|finding| finding.subject == "server").unwrap();
-        assert!(
-            finding.severity == Severity::Warning && finding.found.contains(product),
-            "{finding:?}"
-        );
+        assert!(finding.severity == severity && finding.found.contains(product), "{finding:?}");
     }
+}
+
+#[test]
+fn the_doctor_knows_keydb_by_its_section_of_info() {
+    let server = Server::start();
+    let url = imitate(
+        &server,
+        vec![word("keydb", "cluster")],
+        vec![("# Cluster\r\n".to_owned(), "# KeyDB\r\n\r\n".to_owned())],
+    );
+    let found = problems(&url, None);
+    let finding = found.iter().find(|finding| finding.subject == "server").unwrap();
+    assert!(finding.found.starts_with("keydb"), "{finding:?}");
+}
+
+/// KeyDB never answers a command that arrives together with a large `SCAN` before it.
+#[test]
+fn a_list_sends_no_command_behind_a_scan() {
+    let server = Server::start();
+    let holder = lone_lock(&server.url(), "jobs");
+    holder.acquire(Wait::For(LONG)).unwrap();
+    let proxy = Proxy::editing(server.port(), |piece| {
+        let scan = piece.text().find("\r\nSCAN\r\n").filter(|_| piece.is_request());
+        let next = scan.and_then(|at| Some(at + piece.text()[at..].find("\r\n*8\r\n")? + 2));
+        piece.bytes.truncate(next.unwrap_or(usize::MAX));
+    });
+    assert_eq!(client(&proxy.url()).list("*", LONG).unwrap().len(), 1);
 }
 
 /// Kvrocks refuses the filter in `CLIENT LIST`. Dragonfly refuses it in both commands, but there
@@ -149,6 +185,21 @@ fn a_server_that_confirms_with_arrays_is_used_with_resp2() {
     assert_eq!(client(&url).holders("jobs", LONG).unwrap().len(), 1);
     holder.release_wait(LONG).unwrap();
     assert!(problems(&url, None).iter().any(|finding| finding.found.starts_with("RESP2")));
+}
+
+/// Kvrocks sends messages as arrays, also in RESP3.
+#[test]
+fn the_error_for_a_message_in_the_form_of_resp2_names_the_cure() {
+    needs!(Resp3);
+    let server = Server::start();
+    let holder = lone_lock(&server.url(), "jobs");
+    holder.acquire(Wait::For(LONG)).unwrap();
+    let as_array = (">3\r\n$7\r\nmessage".to_owned(), "*3\r\n$7\r\nmessage".to_owned());
+    let url = imitate(&server, vec![], vec![named("kvrocks"), as_array]);
+    let error = failure(lone_lock(&url, "jobs").acquire(Wait::For(LONG)));
+    assert!(error.message().contains("add protocol=resp2"), "{error}");
+    let cured = lone_lock(&format!("{url}?protocol=resp2"), "jobs");
+    assert_eq!(status(cured.try_acquire()), Status::Locked);
 }
 
 /// Garnet has its scripts turned off by default. A dry run does not show that.

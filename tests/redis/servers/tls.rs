@@ -447,6 +447,21 @@ fn a_certificate_in_the_ca_file_is_accepted_if_its_name_and_dates_are_right() {
 }
 
 #[test]
+fn a_listed_certificate_vouches_for_others_unless_it_says_that_it_is_no_ca() {
+    needs!(Tls);
+    for (is_ca, vouches) in [(IsCa::ExplicitNoCa, false), (IsCa::NoCa, true)] {
+        let listed = Authority::with_constraint(is_ca);
+        let secure = Secure::start(&listed, "no");
+        let client = secure.trusting(&listed);
+        if vouches {
+            lock(&client, "job").try_acquire().unwrap();
+        } else {
+            assert!(refusal(&client).contains("not a CA certificate"));
+        }
+    }
+}
+
+#[test]
 fn missing_certificate_extensions_are_named() {
     needs!(Tls);
     let authority = Authority::new();
