@@ -135,11 +135,15 @@ impl Lock {
         self.close_by(|| self.end_unused(None));
     }
 
-    /// Closes the lock, and waits briefly until its callbacks are dropped. Unlike a Rust closure,
-    /// a callback in C may refer to code or data that the program removes next.
-    pub(crate) fn close_and_await_drops(&self) {
+    /// Closes the lock, and waits briefly for the callback thread: if a callback has a `drop`, or
+    /// has removed itself and still runs. Unlike a Rust closure, a callback in C may refer to code or
+    /// data that the program removes next. Without either reason, a wait would only let the slow
+    /// callbacks of other locks delay the caller.
+    pub(crate) fn close_and_await_callbacks(&self, has_drop: bool) {
         self.close();
-        self.handle().await_drops();
+        if has_drop || self.handle().is_telling_of_loss() {
+            self.handle().await_drops();
+        }
     }
 
     fn close_by(&self, release: impl FnOnce() -> Result<()>) {

@@ -13,6 +13,7 @@ mod change;
 mod cut_off;
 mod doctor;
 mod exclusion;
+mod fleets;
 mod partition;
 mod period;
 mod plain_url;

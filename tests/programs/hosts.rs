@@ -57,6 +57,11 @@ fn frees_do_not_each_wait_for_a_blocked_callback_thread() {
 }
 
 #[test]
+fn a_free_without_a_drop_waits_only_for_a_callback_of_its_own_lock() {
+    run(&Program::compile("tests/c/free_without_drop.c", SHARED), &[]);
+}
+
+#[test]
 fn a_cancelled_thread_ends_after_its_calls() {
     run(&Program::compile("tests/c/cancelled_thread.c", SHARED), &[]);
 }

@@ -181,8 +181,9 @@ impl World {
 
     fn reuse(&mut self, actor: usize, join: &Join) -> bool {
         let host = self.host_of(actor);
-        if let Some(&(_, shared)) =
-            self.hosts[host].shared.iter().rfind(|(its, _)| *its == join.kind.timeouts)
+        if self.setup.shares[host]
+            && let Some(&(_, shared)) =
+                self.hosts[host].shared.iter().rfind(|(its, _)| *its == join.kind.timeouts)
         {
             if !self.stands(host, shared) {
                 return false;

@@ -36,7 +36,7 @@ pub struct Host {
     pub link_free_at: [Moment; 2],
     pub lines: Vec<Option<Line>>,
     pub pool: Vec<usize>,
-    /// The shared connections, if the process uses them. The latest one for some timeouts counts.
+    /// The shared connections, of locks or of scouts. The latest one for some timeouts counts.
     pub shared: Vec<(HoldTimeouts, usize)>,
     pub scouts: HostScouts,
     pub list_cache: Arc<ClientListCache>,

@@ -12,6 +12,7 @@ pub mod effort;
 pub mod fake;
 #[macro_use]
 pub mod features;
+pub mod fleet;
 pub mod go;
 mod listener;
 mod loading;

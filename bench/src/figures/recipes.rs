@@ -83,8 +83,8 @@ impl Bench {
         self.detail("connections that these clients open", opened.to_string());
         self.report.target("8 busy permits are in use 90 % of the time", used >= 90.0);
         self.report.target(
-            "at most a connection for each client, its scouts, and each permit",
-            opened <= 2 * clients + u64::from(PERMITS),
+            "at most a connection for each client and each permit",
+            opened <= clients + u64::from(PERMITS),
         );
     }
 

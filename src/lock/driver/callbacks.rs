@@ -47,11 +47,13 @@ impl<A> Callback<A> {
 /// A lock object's callbacks for one kind of news: losses, or results of acquires.
 pub(crate) struct CallbackSlot<A> {
     current: Mutex<Vec<Arc<Callback<A>>>>,
+    /// Whether a fired callback is running. It may have removed itself from `current`.
+    is_running: Arc<AtomicBool>,
 }
 
 impl<A> Default for CallbackSlot<A> {
     fn default() -> Self {
-        Self { current: Mutex::default() }
+        Self { current: Mutex::default(), is_running: Arc::default() }
     }
 }
 
@@ -97,7 +99,16 @@ impl<A: Send + 'static> CallbackSlot<A> {
     /// Calls the callback on the dispatch thread, if there is one.
     pub(crate) fn fire(&self, argument: A) -> Option<Dispatched> {
         let callback = lock(&self.current).last().cloned()?;
-        Some(dispatch(Box::new(move || callback.run(&argument))))
+        let is_running = self.is_running.clone();
+        Some(dispatch(Box::new(move || {
+            is_running.store(true, Ordering::SeqCst);
+            callback.run(&argument);
+            is_running.store(false, Ordering::SeqCst);
+        })))
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.is_running.load(Ordering::SeqCst)
     }
 }
 

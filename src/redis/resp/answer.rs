@@ -85,6 +85,8 @@ pub(crate) enum Answer {
     Alive,
     /// Whether each of the channels has subscribers.
     Followed(Vec<bool>),
+    /// Whether the lock channel has a member that is no reader.
+    HasWriters(bool),
     /// The reply to a command whose sender reads it itself (see `Commands::question`). It can be a
     /// refusal.
     Reply(Reply),

@@ -65,6 +65,8 @@ pub(crate) struct RefusedLeave {
     pub(crate) channels: Vec<String>,
     /// Whether the owner waits for [`Answer::Left`].
     pub(crate) is_awaited: bool,
+    /// `false` if the refusal may last. Only a scout's leave is repeated then.
+    pub(crate) is_brief: bool,
     pub(crate) why: Error,
 }
 

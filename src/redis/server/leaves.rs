@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use redis::Value;
 
-use crate::redis::resp::{Commands, Expect, Reason, Refusal, text_of, writer};
+use crate::redis::resp::{Commands, Expect, Owner, Reason, Refusal, text_of, writer};
 
 #[derive(Default)]
 pub(super) struct Leaves {
@@ -72,14 +72,22 @@ impl Leaves {
         self.sent.front().is_some_and(|command| memchr::memmem::find(command, &word).is_some())
     }
 
-    /// Reads a reply to the oldest leave. Any server refuses a leave during a long script, and some
-    /// do while they move its slot.
-    pub(super) fn read(&mut self, expect: Expect, refusal: Option<&Refusal>) -> LeaveReply {
+    /// Whether the node has confirmed the oldest `SUNSUBSCRIBE`, so that only its `PING` is
+    /// unanswered.
+    pub(super) fn has_left(&self) -> bool {
+        matches!(self.oldest, LeaveProgress::Left)
+    }
+
+    /// Reads a reply to the oldest leave, which is that of `owner`.
+    pub(super) fn read(
+        &mut self,
+        expect: Expect,
+        refusal: Option<&Refusal>,
+        owner: &Owner,
+    ) -> LeaveReply {
         let refusal = match (&self.oldest, refusal) {
             (LeaveProgress::Refused(refusal), _) => refusal.clone(),
-            (LeaveProgress::Unanswered, Some(refusal))
-                if matches!(refusal.reason, Reason::Busy | Reason::Ask | Reason::TryAgain) =>
-            {
+            (LeaveProgress::Unanswered, Some(refusal)) if is_repeated(refusal, owner) => {
                 if let Expect::AfterLeave { .. } = expect {
                     self.oldest = LeaveProgress::Refused(refusal.clone());
                     return LeaveReply::Incomplete;
@@ -96,4 +104,18 @@ impl Leaves {
             _ => LeaveReply::Other,
         }
     }
+}
+
+/// Whether a leave can succeed soon. Any server refuses one during a long script, and some do while
+/// they move its slot.
+pub(super) fn is_brief(refusal: &Refusal) -> bool {
+    matches!(refusal.reason, Reason::Busy | Reason::Ask | Reason::TryAgain)
+}
+
+/// Whether a refused leave is repeated, in place of ending the connection. A scout's subscriptions
+/// keep nobody from a lock, so they must never cost a hold.
+fn is_repeated(refusal: &Refusal, owner: &Owner) -> bool {
+    // A node without the slot has ended the subscriptions by itself.
+    let has_ended = matches!(refusal.reason, Reason::Moved | Reason::SlotUnserved);
+    is_brief(refusal) || owner.names.is_of_scout() && !has_ended
 }

@@ -152,13 +152,11 @@ fn requests_that_get_their_answers_open_no_further_connection() {
 }
 
 #[test]
-fn the_scouts_of_many_names_share_a_connection_that_ends_without_a_pool() {
+fn the_scouts_of_many_names_share_a_connection_that_ends_after_ten_idle_seconds() {
     let server = Server::start();
     let names = ["a", "b", "c"];
     let mut holders = names.map(|name| stopped_holder(&server, name, PATIENT));
-    let mut options = ClientOptions::new();
-    options.pool_size(0).unwrap();
-    let client = Client::new(&server.url(), options).unwrap();
+    let client = client_with_idle_timeout(&server, 0);
     let subscribers =
         || server.run::<String>(&["CLIENT", "LIST", "TYPE", "pubsub"]).lines().count();
     for name in names {
@@ -166,7 +164,75 @@ fn the_scouts_of_many_names_share_a_connection_that_ends_without_a_pool() {
     }
     assert!(wait_until(LONG, || subscribers() == names.len() + 1));
     holders.iter_mut().for_each(Worker::kill);
-    assert!(wait_until(LONG, || server.client_names().iter().all(String::is_empty)));
+    let since = Instant::now();
+    assert!(wait_until(LONG * 2, || server.client_names().is_empty()));
+    assert!(since.elapsed() >= ms(9_000));
+}
+
+fn client_with_idle_timeout(server: &Server, timeout: u64) -> Client {
+    let mut options = ClientOptions::new();
+    options.idle_timeout(ms(timeout)).unwrap();
+    Client::new(&server.url(), options).unwrap()
+}
+
+#[test]
+fn a_connection_of_scouts_that_a_semaphore_has_used_gets_the_idle_timeout_of_the_client() {
+    let server = Server::start();
+    let mut holder = stopped_holder(&server, "jobs", PATIENT);
+    let client = client_with_idle_timeout(&server, 300_000);
+    await_scout(&server, &lock(&client, "jobs"));
+    let of_scouts = server.shared_connections();
+    let permit = client.semaphore("gpu", 2, LockOptions::new()).unwrap();
+    permit.acquire(Wait::For(LONG)).unwrap();
+    permit.release_wait(LONG).unwrap();
+    holder.kill();
+    assert!(wait_until(LONG, || scouts_at(&server, "jobs") == 0));
+    assert!(!wait_until(ms(11_000), || server.shared_connections() != of_scouts));
+}
+
+#[test]
+fn a_refused_leave_of_a_scout_costs_no_hold() {
+    needs!(Users);
+    let server = Server::start();
+    let mut holder = stopped_holder(&server, "jobs", PATIENT);
+    let client = sharing_client(&server.url());
+    let mut options = LockOptions::new();
+    options.session_timeout(ms(300_000)).unwrap();
+    let [rival, held] = ["jobs", "held"].map(|name| client.lock(name, options.clone()).unwrap());
+    held.acquire(Wait::For(LONG)).unwrap();
+    await_scout(&server, &rival);
+    client.flush(LONG).unwrap();
+    server.run::<()>(&["ACL", "SETUSER", "default", "-unsubscribe"]);
+    holder.kill();
+    let refusals = || server.run::<Vec<redis::Value>>(&["ACL", "LOG"]).len();
+    assert!(wait_until(LONG, || refusals() > 0));
+    held.verify(LONG).unwrap();
+    server.run::<()>(&["ACL", "SETUSER", "default", "+unsubscribe"]);
+    assert!(wait_until(LONG, || scouts_at(&server, "jobs") == 0));
+    held.release_wait(LONG).unwrap();
+}
+
+#[test]
+fn cancelled_reads_without_scripts_leave_a_stalled_reader_alone() {
+    needs!(Users);
+    let server = Server::start();
+    server.run::<()>(&["ACL", "SETUSER", "default", "-@scripting"]);
+    let mut stalled = Worker::spawn_with(&server.url(), "jobs", &["unavailable_ms=100"]);
+    stalled.expect("s", "got s");
+    stalled.stop();
+    let proxy = Proxy::far(server.port(), ms(100));
+    let mut options = LockOptions::new();
+    options.mode(Mode::Shared);
+    let reader = client(&proxy.url()).lock("jobs", options).unwrap();
+    let until = Instant::now() + PASSED.end;
+    while Instant::now() < until {
+        if ask_briefly(&reader) {
+            reader.release().unwrap();
+        }
+        std::thread::sleep(ms(300));
+    }
+    stalled.cont();
+    stalled.expect("r", "released");
 }
 
 #[test]
@@ -240,7 +306,7 @@ fn subscribers(admin: &mut redis::Connection, channel: &str) -> u64 {
     redis::cmd("PUBSUB").arg(("NUMSUB", channel)).query::<(String, u64)>(admin).unwrap().1
 }
 
-/// Lets the client of `rival` send a scout to `jobs` while the server takes no further connection.
+/// Lets the client of `rival` send a scout to `jobs`, while the server takes no further connection.
 fn await_guest(server: &Server, rival: &Lock) -> redis::Connection {
     assert_eq!(rival.acquire(wait(1_000)).unwrap_err().status(), Status::Timeout);
     let mut admin = fill(server);

@@ -2,6 +2,7 @@
 
 mod commands;
 mod crowds;
+mod fleets;
 mod full_lists;
 mod period_costs;
 mod stampede;

@@ -88,3 +88,30 @@ fn a_busy_semaphore_reaps_the_dead_although_the_server_takes_no_further_connecti
         assert!(matches!(reaps[..], [(at, 7)] if at >= death + 4_500 * MS), "{seed}: {reaps:?}");
     }
 }
+
+/// Any of the clients may get the server's order to check the holders, and its scouts have to work.
+#[test]
+fn sixty_clients_get_back_the_permit_of_a_frozen_holder_within_ten_seconds() {
+    const CLIENTS: usize = 60;
+    for seed in sample_of(0..8) {
+        let death = 2 * SECOND + seed * 270 * MS;
+        let holder = Role::busy(CLIENTS, 4, 600 * SECOND);
+        let workers =
+            (0..CLIENTS).map(|host| Role { starts: SECOND, ..Role::busy(host, 4, 100 * MS) });
+        let mut world = World::new(Plan {
+            seed,
+            distances: vec![MS; CLIENTS + 1],
+            faults: vec![(death, Fault::Stop(CLIENTS, 600 * SECOND))],
+            ..Plan::calm(workers.chain([holder]), death + 11 * SECOND)
+        });
+        while world.reaps.is_empty() && world.now < death + 10 * SECOND {
+            world.run_until(world.now + 100 * MS);
+        }
+        assert_eq!(world.judge.violation, None, "seed {seed}");
+        let reaps = &world.reaps;
+        assert!(
+            matches!(reaps[..], [(at, CLIENTS)] if at >= death + 4_500 * MS),
+            "{seed}: {reaps:?}"
+        );
+    }
+}

@@ -34,6 +34,15 @@ pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
     }
 }
 
+/// Like [`of_output`], for a scout. Thousands of scouts must not delay the join of a request. But a
+/// list that waited among their other commands would be too old to reap by.
+pub(super) fn of_scout(output: &Output) -> Priority {
+    match output {
+        Output::ListMembers | Output::Reap(_) => Priority::Urgent,
+        _ => Priority::Poll,
+    }
+}
+
 /// The priority of the commands that a hold sends by itself.
 pub(super) fn of_hold(hold: &HoldMachine) -> Priority {
     if hold.is_held() || hold.is_returning() {
