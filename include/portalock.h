@@ -2181,6 +2181,19 @@ pl_status pl_client_options_set_tls_server_name(struct pl_client_options *option
                                                 struct pl_error **error);
 
 /**
+ * Like `pl_client_options_set_tls_ca_file`, but takes the PEM text itself. Of the two, the later call counts.
+ * `pl_client_new` checks the text as it checks a file.
+ *
+ * @param options  the options
+ * @param text     the certificates of the CAs; copied. The default is the system's CAs
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_client_options_set_tls_ca_pem(struct pl_client_options *options,
+                                           const char *text,
+                                           struct pl_error **error);
+
+/**
  * Sets whether the client accepts any certificate of a server. This is for tests only: an attacker on the
  * network can then read and change everything, including the password.
  *
@@ -2192,6 +2205,24 @@ pl_status pl_client_options_set_tls_server_name(struct pl_client_options *option
 pl_status pl_client_options_set_tls_insecure_no_verification(struct pl_client_options *options,
                                                              bool yes,
                                                              struct pl_error **error);
+
+/**
+ * Like `pl_client_options_set_tls_client_certificate`, but takes the PEM texts themselves. Of the two, the later call
+ * counts. `pl_client_new` checks the texts as it checks files, and no message shows them.
+ *
+ * A process can read its key as root, and set it here. Its forked workers can then make their clients from the same
+ * options after they have given up root.
+ *
+ * @param options      the options
+ * @param certificate  the certificate, and the certificates between it and a CA; copied. The default is none
+ * @param key          the private key, without a passphrase; copied. It may be the same text as `certificate`
+ * @param error        receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_client_options_set_tls_client_certificate_pem(struct pl_client_options *options,
+                                                           const char *certificate,
+                                                           const char *key,
+                                                           struct pl_error **error);
 
 /**
  * Frees client options. Ignores `NULL` and options that were freed before.

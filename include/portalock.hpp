@@ -678,6 +678,13 @@ public:
         return *this;
     }
 
+    /// Like tls_ca_file(), but takes the PEM text itself. Of the two, the later call counts.
+    [[PORTALOCK_ABI]] client_options &tls_ca_pem(const std::string &text) noexcept
+    {
+        set(pl_client_options_set_tls_ca_pem, detail::whole(text));
+        return *this;
+    }
+
     /// Sets the PEM files of the certificate and of the private key that the client sends to a server that
     /// asks for them.
     [[PORTALOCK_ABI]]
@@ -690,6 +697,15 @@ public:
     [[PORTALOCK_ABI]] client_options &tls_client_certificate(const std::string &both) noexcept
     {
         return tls_client_certificate(both, both);
+    }
+
+    /// Like tls_client_certificate(), but takes the PEM texts themselves, which may be the same. Of the two, the later
+    /// call counts. No message shows the texts.
+    [[PORTALOCK_ABI]]
+    client_options &tls_client_certificate_pem(const std::string &certificate, const std::string &key) noexcept
+    {
+        set(pl_client_options_set_tls_client_certificate_pem, detail::whole(certificate), detail::whole(key));
+        return *this;
     }
 
     /// Sets the host name or IP address that the server's certificate must contain. The default is the URL's

@@ -12,6 +12,23 @@ static bool has_leave_early(void) { return pl_lock_options_set_leave_early != NU
 static pl_status set_leave_early(pl_lock_options *options, pl_error **error) {
 	return pl_lock_options_set_leave_early(options, true, error);
 }
+
+// These are weak too, because C libraries before 0.10.0 lack them. Only the options for PEM texts need them.
+__attribute__((weak)) pl_status pl_client_options_set_tls_ca_pem(
+	pl_client_options *options, const char *text, pl_error **error);
+__attribute__((weak)) pl_status pl_client_options_set_tls_client_certificate_pem(
+	pl_client_options *options, const char *certificate, const char *key, pl_error **error);
+
+static bool has_pem_texts(void) { return pl_client_options_set_tls_ca_pem != NULL; }
+
+static pl_status set_ca_pem(pl_client_options *options, const char *text, pl_error **error) {
+	return pl_client_options_set_tls_ca_pem(options, text, error);
+}
+
+static pl_status set_certificate_pem(
+	pl_client_options *options, const char *certificate, const char *key, pl_error **error) {
+	return pl_client_options_set_tls_client_certificate_pem(options, certificate, key, error);
+}
 */
 import "C"
 
@@ -24,6 +41,8 @@ import (
 // ClientOption is a setting of a [Client].
 type ClientOption struct {
 	apply func(*C.pl_client_options, **C.pl_error) C.pl_status
+	// refusal is set if this package refuses the option without asking the C library.
+	refusal error
 }
 
 // MutexOption is a setting of a [Mutex].
@@ -46,7 +65,7 @@ type mutexSettings struct {
 // WithConnectTimeout sets the time limit for one attempt to connect and log in, and for each answer of the server: 1 ms
 // to a year. The default is 5 s.
 func WithConnectTimeout(d time.Duration) ClientOption {
-	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
+	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_connect_timeout(raw, milliseconds(d), e)
 	}}
 }
@@ -54,7 +73,7 @@ func WithConnectTimeout(d time.Duration) ClientOption {
 // WithPoolSize sets how many unused connections the client keeps open for later acquires: 0 to 1024. The
 // default is 8.
 func WithPoolSize(connections uint32) ClientOption {
-	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
+	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_pool_size(raw, C.uint32_t(connections), e)
 	}}
 }
@@ -62,7 +81,7 @@ func WithPoolSize(connections uint32) ClientOption {
 // WithIdleTimeout sets after how long the client closes a connection that no mutex uses: up to a year, or 0
 // for never. The default is 30 s.
 func WithIdleTimeout(d time.Duration) ClientOption {
-	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
+	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_idle_timeout(raw, milliseconds(d), e)
 	}}
 }
@@ -87,7 +106,7 @@ func WithPasswordFile(file string) ClientOption {
 // client with the same name wait for each other in the order of their acquires; readers hold the lock together. Mutexes
 // whose time settings differ, such as the session timeout, use separate connections.
 func WithSharedConnection() ClientOption {
-	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
+	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_shared_connection(raw, C.bool(true), e)
 	}}
 }
@@ -100,7 +119,7 @@ func WithSharedConnection() ClientOption {
 // For a lock without a session timeout, the default is normally one to two times the interval of
 // [WithHealthCheckInterval], or 20 s if that interval is 0.
 func WithKeepalive(d time.Duration) ClientOption {
-	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
+	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_keepalive(raw, milliseconds(d), e)
 	}}
 }
@@ -117,13 +136,32 @@ func WithTLSCAFile(file string) ClientOption {
 // WithTLSClientCertificate sets the PEM files of the certificate and of the private key that the client sends
 // to a server that asks for them. They may be the same file.
 func WithTLSClientCertificate(certificate, key string) ClientOption {
-	return textOption(certificate, func(raw *C.pl_client_options, text *C.char, e **C.pl_error) C.pl_status {
-		file, err := cString(key)
-		if err != nil {
-			return C.PL_INVALID
-		}
-		defer C.free(unsafe.Pointer(file))
-		return C.pl_client_options_set_tls_client_certificate(raw, text, file, e)
+	return pairOption(certificate, key, func(raw *C.pl_client_options, first, second *C.char, e **C.pl_error) C.pl_status {
+		return C.pl_client_options_set_tls_client_certificate(raw, first, second, e)
+	})
+}
+
+// WithTLSCAPEM is like [WithTLSCAFile], but takes the PEM text itself. Of the two, the later option counts. With a C
+// library before 0.10.0, the option fails with [ErrUnsupported].
+func WithTLSCAPEM(text string) ClientOption {
+	if !C.has_pem_texts() {
+		return ClientOption{refusal: newError(StatusUnsupported, "WithTLSCAPEM needs libportalock 0.10.0 or newer")}
+	}
+	return textOption(text, func(raw *C.pl_client_options, text *C.char, e **C.pl_error) C.pl_status {
+		return C.set_ca_pem(raw, text, e)
+	})
+}
+
+// WithTLSClientCertificatePEM is like [WithTLSClientCertificate], but takes the PEM texts themselves. Of the two, the
+// later option counts. No error shows the texts. With a C library before 0.10.0, the option fails with
+// [ErrUnsupported].
+func WithTLSClientCertificatePEM(certificate, key string) ClientOption {
+	if !C.has_pem_texts() {
+		const why = "WithTLSClientCertificatePEM needs libportalock 0.10.0 or newer"
+		return ClientOption{refusal: newError(StatusUnsupported, why)}
+	}
+	return pairOption(certificate, key, func(raw *C.pl_client_options, first, second *C.char, e **C.pl_error) C.pl_status {
+		return C.set_certificate_pem(raw, first, second, e)
 	})
 }
 
@@ -138,13 +176,13 @@ func WithTLSServerName(name string) ClientOption {
 // WithTLSInsecureNoVerification makes the client accept any certificate of a server. This is for tests only:
 // an attacker on the network can then read and change everything, including the password.
 func WithTLSInsecureNoVerification() ClientOption {
-	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
+	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		return C.pl_client_options_set_tls_insecure_no_verification(raw, C.bool(true), e)
 	}}
 }
 
 func textOption(value string, set func(*C.pl_client_options, *C.char, **C.pl_error) C.pl_status) ClientOption {
-	return ClientOption{func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
+	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
 		text, err := cString(value)
 		if err != nil {
 			return C.PL_INVALID
@@ -152,6 +190,19 @@ func textOption(value string, set func(*C.pl_client_options, *C.char, **C.pl_err
 		defer C.free(unsafe.Pointer(text))
 		return set(raw, text, e)
 	}}
+}
+
+func pairOption(
+	first, second string, set func(*C.pl_client_options, *C.char, *C.char, **C.pl_error) C.pl_status,
+) ClientOption {
+	return textOption(first, func(raw *C.pl_client_options, firstText *C.char, e **C.pl_error) C.pl_status {
+		secondText, err := cString(second)
+		if err != nil {
+			return C.PL_INVALID
+		}
+		defer C.free(unsafe.Pointer(secondText))
+		return set(raw, firstText, secondText, e)
+	})
 }
 
 // WithTimeout sets a limit for all calls that wait for the lock, such as Lock, Acquire and WithLock, beside their
@@ -400,7 +451,11 @@ func clientOptions(options []ClientOption) (*C.pl_client_options, error) {
 		return nil, err
 	}
 	for _, option := range options {
-		if err := failure(option.apply(raw, &e), e); err != nil {
+		err := option.refusal
+		if err == nil {
+			err = failure(option.apply(raw, &e), e)
+		}
+		if err != nil {
 			C.pl_client_options_free(raw)
 			return nil, err
 		}

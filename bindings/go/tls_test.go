@@ -122,6 +122,14 @@ func TestTLSOptionsTakeEffect(t *testing.T) {
 	try := func(options ...ClientOption) error { return tryAt(url, options...) }
 	must(t, try(WithTLSCAFile(known.ca()), mine, WithKeepalive(10*time.Second)))
 	must(t, try(WithTLSInsecureNoVerification(), mine))
+	textOf := func(file string) string {
+		text, err := os.ReadFile(file)
+		must(t, err)
+		return string(text)
+	}
+	ownCertificate, ownKey := known.certify(t, "from-memory")
+	fromMemory := WithTLSClientCertificatePEM(textOf(ownCertificate), textOf(ownKey))
+	must(t, try(WithTLSCAPEM(textOf(known.ca())), fromMemory))
 	must(t, tryAt(url+"?ssl_ca_certs="+known.ca(), mine))
 	for what, c := range map[string]struct {
 		options []ClientOption
@@ -134,6 +142,9 @@ func TestTLSOptionsTakeEffect(t *testing.T) {
 		"a keepalive of 1 s": {[]ClientOption{WithTLSCAFile(known.ca()), mine, WithKeepalive(time.Second)}, ErrInvalid},
 		"a NUL in the file":  {[]ClientOption{WithTLSCAFile("a\x00b")}, ErrInvalid},
 		"half a certificate": {[]ClientOption{WithTLSCAFile(known.ca()), WithTLSClientCertificate(certificate, "/nonexistent")}, ErrInvalid},
+		"another CA's text":  {[]ClientOption{WithTLSCAPEM(textOf(distrusted.ca())), fromMemory}, ErrTLS},
+		"another key's text": {[]ClientOption{WithTLSClientCertificatePEM(textOf(ownCertificate), textOf(key))}, ErrInvalid},
+		"a NUL in the key":   {[]ClientOption{WithTLSClientCertificatePEM(textOf(ownCertificate), "a\x00b")}, ErrInvalid},
 		"not a key file":     {[]ClientOption{WithTLSCAFile(known.ca()), WithTLSClientCertificate(certificate, certificate)}, ErrInvalid},
 	} {
 		if err := try(c.options...); !errors.Is(err, c.wanted) {

@@ -18,6 +18,7 @@ pub(crate) mod mutex;
 pub(crate) mod oneshot;
 pub(crate) mod options;
 pub(crate) mod pauses;
+pub(crate) mod pem_source;
 pub(crate) mod pruning;
 pub(crate) mod random;
 pub(crate) mod stats;

@@ -33,12 +33,16 @@ fn panicked() -> Error {
 
 /// Reads a string argument. Fails if it is `NULL` or not UTF-8.
 pub(super) fn text<'a>(what: &str, pointer: *const c_char) -> Result<&'a str> {
+    str::from_utf8(bytes(what, pointer)?).map_err(|_| invalid(format!("{what} is not valid UTF-8")))
+}
+
+/// Reads a string argument that need not be UTF-8.
+pub(super) fn bytes<'a>(what: &str, pointer: *const c_char) -> Result<&'a [u8]> {
     if pointer.is_null() {
         return Err(invalid(format!("{what} is NULL")));
     }
     // SAFETY: not NULL, and the caller promises a NUL-terminated string that outlives the call.
-    let text = unsafe { CStr::from_ptr(pointer) };
-    text.to_str().map_err(|_| invalid(format!("{what} is not valid UTF-8")))
+    Ok(unsafe { CStr::from_ptr(pointer) }.to_bytes())
 }
 
 /// Writes an output argument. Fails if it is `NULL`.

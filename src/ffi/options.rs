@@ -3,7 +3,7 @@
 use std::ffi::c_char;
 use std::sync::RwLock;
 
-use super::boundary::{guard, put, span, text, wait};
+use super::boundary::{bytes, guard, put, span, text, wait};
 use super::error::pl_error;
 use super::handle::{change, make, opaque, read_locked, take};
 use super::shield::{complete, invalid};
@@ -227,6 +227,25 @@ pub extern "C" fn pl_client_options_set_tls_ca_file(
     })
 }
 
+/// Like `pl_client_options_set_tls_ca_file`, but takes the PEM text itself. Of the two, the later call counts.
+/// `pl_client_new` checks the text as it checks a file.
+///
+/// @param options  the options
+/// @param text     the certificates of the CAs; copied. The default is the system's CAs
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_client_options_set_tls_ca_pem(
+    options: *mut pl_client_options,
+    text: *const c_char,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_client(options, error, |options| {
+        options.tls_ca_pem(bytes("the text of the CAs", text)?);
+        Ok(())
+    })
+}
+
 /// Sets the certificate that the client sends to a server that asks for one.
 ///
 /// @param options      the options
@@ -247,6 +266,32 @@ pub extern "C" fn pl_client_options_set_tls_client_certificate(
         let (certificate, key) =
             (text("the certificate file", certificate)?, text("the key file", key)?);
         options.tls_client_certificate(certificate, key);
+        Ok(())
+    })
+}
+
+/// Like `pl_client_options_set_tls_client_certificate`, but takes the PEM texts themselves. Of the two, the later call
+/// counts. `pl_client_new` checks the texts as it checks files, and no message shows them.
+///
+/// A process can read its key as root, and set it here. Its forked workers can then make their clients from the same
+/// options after they have given up root.
+///
+/// @param options      the options
+/// @param certificate  the certificate, and the certificates between it and a CA; copied. The default is none
+/// @param key          the private key, without a passphrase; copied. It may be the same text as `certificate`
+/// @param error        receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_client_options_set_tls_client_certificate_pem(
+    options: *mut pl_client_options,
+    certificate: *const c_char,
+    key: *const c_char,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_client(options, error, |options| {
+        let certificate = bytes("the text of the certificate", certificate)?;
+        let key = bytes("the text of the key", key)?;
+        options.tls_client_certificate_pem(certificate, key);
         Ok(())
     })
 }

@@ -66,6 +66,11 @@ static void options(void)
     ANSWERS(PL_INVALID, pl_client_options_set_idle_timeout(client, -1, &error));
     ANSWERS(PL_INVALID, pl_client_options_set_prefix(client, NULL, &error));
     ANSWERS(PL_INVALID, pl_client_options_set_password_file(client, NULL, &error));
+    ANSWERS(PL_INVALID, pl_client_options_set_tls_ca_pem(NULL, "text", &error));
+    ANSWERS(PL_INVALID, pl_client_options_set_tls_ca_pem(client, NULL, &error));
+    ANSWERS(PL_INVALID, pl_client_options_set_tls_client_certificate_pem(client, NULL, "text", &error));
+    ANSWERS(PL_INVALID, pl_client_options_set_tls_client_certificate_pem(client, "text", NULL, &error));
+    ANSWERS(PL_OK, pl_client_options_set_tls_ca_pem(client, "A file need not be UTF-8 either: \xe9", &error));
     ANSWERS(PL_INVALID, pl_client_options_set_tls_server_name(client, NULL, &error));
     ANSWERS(PL_INVALID, pl_client_options_set_tls_insecure_no_verification(NULL, true, &error));
     ANSWERS(PL_OK, pl_client_options_set_tls_client_certificate(client, "a.pem", "a.key", &error));

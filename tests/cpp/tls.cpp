@@ -2,7 +2,15 @@
 // key, and the file of an authority that has signed nothing here.
 #include "check.hpp"
 
+#include <fstream>
+
 namespace pl = portalock;
+
+static std::string text_of(const char *file)
+{
+    std::ifstream stream(file);
+    return {std::istreambuf_iterator<char>(stream), {}};
+}
 
 static void use(const char *url, const pl::client_options &options)
 {
@@ -31,6 +39,15 @@ int main(int, char **argv)
     THROWS(invalid, use(url, known().tls_ca_file(authority).keepalive(1s)));
     THROWS(invalid, use("redis://127.0.0.1", known()));
     THROWS(invalid, use(url, known().tls_ca_file(authority).password_file("/nonexistent/password")));
+
+    const auto from_memory = [&](const char *trusted, const char *secret) {
+        pl::client_options options;
+        options.tls_ca_pem(text_of(trusted)).tls_client_certificate_pem(text_of(certificate), text_of(secret));
+        return options;
+    };
+    use(url, from_memory(authority, key));
+    THROWS(tls, use(url, from_memory(other_authority, key)));
+    THROWS(invalid, use(url, from_memory(authority, certificate)));
 
     // This user may use only names with the prefix.
     const pl::client client(url, known().tls_ca_file(authority).prefix("staging:").idle_timeout(1s));

@@ -78,6 +78,23 @@ fn ruby_refuses_only_a_library_that_lacks_its_functions() {
 }
 
 #[test]
+fn go_refuses_pem_texts_with_the_library_of_0_6_0() {
+    let dir = TempDir::new().unwrap();
+    let program = dir.path().join("program");
+    build("tests/install/go", "./pem", &program);
+    let said = said_with(6, &mut Command::new(&program));
+    let is_refusal =
+        |line: &&str| line.starts_with("true ") && line.contains("libportalock 0.10.0");
+    assert_eq!(said.lines().filter(is_refusal).count(), 2, "{said}");
+}
+
+#[test]
+fn ruby_refuses_pem_texts_with_the_library_of_0_6_0() {
+    let said = said_with(6, &mut ruby("tests/install/pem.rb"));
+    assert_eq!(said.matches("libportalock 0.6.0 lacks the option tls_").count(), 2, "{said}");
+}
+
+#[test]
 fn ruby_recognises_the_time_limit_with_the_library_of_0_7_0() {
     assert_eq!(said_with(7, &mut ruby("tests/install/overrun.rb")), "overrun\n");
 }

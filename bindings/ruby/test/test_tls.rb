@@ -49,6 +49,30 @@ class TLSTest < PortalockTest
     end
   end
 
+  def texts
+    { tls_ca_pem: File.read(@known.ca),
+      tls_client_certificate_pem: @mine[:tls_client_certificate].map { |file| File.read(file) } }
+  end
+
+  def test_texts_serve_a_forked_child_after_the_program_has_wiped_its_own
+    given = texts
+    made = client(@url, **given)
+    given.values.flatten.each(&:clear)
+    child = fork { exit!(made.lock("tls").try_acquire ? 0 : 1) }
+    assert_predicate Process.wait2(child).last, :success?
+    assert lock(**texts, tls_client_certificate_pem: texts[:tls_client_certificate_pem].join).acquire(timeout: LONG)
+  end
+
+  def test_wrong_texts_are_refused_and_not_shown
+    certificate, key = texts[:tls_client_certificate_pem]
+    [{ tls_ca_pem: key }, { tls_client_certificate_pem: [key, certificate] }, { tls_client_certificate_pem: [key] * 3 },
+     { tls_client_certificate_pem: "#{key}\0" }, { tls_ca_file: @known.ca },
+     { tls_client_certificate: @mine[:tls_client_certificate] }].each do |wrong|
+      error = assert_raises(Portalock::Invalid, wrong.keys.to_s) { lock(**texts, **wrong) }
+      refute_includes error.full_message, key.lines[1].chomp
+    end
+  end
+
   def test_wrong_tls_options_are_refused
     error = assert_raises(Portalock::Invalid) { lock(**@mine, tls_ca_file: "/nonexistent/ca.pem") }
     assert_match(%r{/nonexistent/ca\.pem}, error.message)

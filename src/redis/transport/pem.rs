@@ -1,5 +1,5 @@
-//! Reads certificates and keys from PEM files. The messages of the PEM reader are not used, because
-//! they can contain parts of a file.
+//! Reads certificates and keys from PEM files and texts. The messages of the PEM reader are not
+//! used, because they can contain parts of a key.
 
 use std::fmt;
 use std::fs::File;
@@ -13,13 +13,14 @@ use rustls::sign::CertifiedKey;
 
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
+use crate::base::pem_source::PemSource;
 
 const MAX_BYTES: usize = 16 << 20;
 /// The object identifier of the curve P-521, in DER.
 const P521: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
 
 /// The client's certificates with their key.
-pub(super) fn identity(certificate: &Path, key: &Path) -> Result<CertifiedKey> {
+pub(super) fn identity(certificate: &PemSource, key: &PemSource) -> Result<CertifiedKey> {
     let chain = certificates(certificate)?;
     let secret = items::<PrivateKeyDer>("private key", key)?.swap_remove(0);
     let signer = any_supported_type(&secret).map_err(|_| {
@@ -36,7 +37,6 @@ pub(super) fn identity(certificate: &Path, key: &Path) -> Result<CertifiedKey> {
     // Check that the certificate contains the key's public part. The check in rustls cannot parse
     // certificates of version 1, which servers accept.
     if signer.public_key().is_some_and(|public| !contains(&chain[0], &public)) {
-        let (certificate, key) = (certificate.display(), key.display());
         let text =
             format!("{certificate} and {key} do not match: the key belongs to another certificate");
         return Err(Error::new(Status::Invalid, text));
@@ -47,11 +47,14 @@ pub(super) fn identity(certificate: &Path, key: &Path) -> Result<CertifiedKey> {
 /// The certificates of all files in a directory.
 pub(super) fn directory(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let mut found = Vec::new();
-    for text in files_in(path).filter_map(|file| text_of("certificate", &file).ok()) {
+    for text in
+        files_in(path).filter_map(|file| text_of("certificate", &PemSource::File(file)).ok())
+    {
         found.extend(CertificateDer::pem_slice_iter(text.as_bytes()).map_while(|item| item.ok()));
     }
     if found.is_empty() {
-        Err(unreadable("directory of certificates", path, &"it has none in PEM format"))
+        let source = PemSource::file(path);
+        Err(unreadable("directory of certificates", &source, &"it has none in PEM format"))
     } else {
         Ok(found)
     }
@@ -67,13 +70,13 @@ pub(super) fn files_in(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         .filter(|path| path.is_file())
 }
 
-pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    items("certificate", path)
+pub(super) fn certificates(source: &PemSource) -> Result<Vec<CertificateDer<'static>>> {
+    items("certificate", source)
 }
 
-/// Reads all items of one kind from a PEM file. Fails if there is none.
-fn items<T: PemObject>(what: &str, path: &Path) -> Result<Vec<T>> {
-    let text = text_of(what, path)?;
+/// Reads all items of one kind. Fails if there is none.
+fn items<T: PemObject>(what: &str, source: &PemSource) -> Result<Vec<T>> {
+    let text = text_of(what, source)?;
     let why = match T::pem_slice_iter(text.as_bytes()).collect::<std::result::Result<Vec<_>, _>>() {
         Ok(found) if !found.is_empty() => return Ok(found),
         _ if text.contains("ENCRYPTED") => {
@@ -83,17 +86,20 @@ fn items<T: PemObject>(what: &str, path: &Path) -> Result<Vec<T>> {
         Err(pem::Error::MissingSectionEnd { .. }) => "it is not valid PEM: its end is missing",
         Err(_) => "it is not valid PEM",
     };
-    Err(unreadable(what, path, &why))
+    Err(unreadable(what, source, &why))
 }
 
-/// Reads a PEM file, and removes stray bytes and white space that would make the PEM reader skip a
+/// Reads a source, and removes stray bytes and white space that would make the PEM reader skip a
 /// section.
-fn text_of(what: &str, path: &Path) -> Result<String> {
+fn text_of(what: &str, source: &PemSource) -> Result<String> {
     let mut bytes = Vec::new();
-    let read =
-        File::open(path).and_then(|file| file.take(MAX_BYTES as u64).read_to_end(&mut bytes));
-    if read.map_err(|error| unreadable(what, path, &error))? == MAX_BYTES {
-        return Err(unreadable(what, path, &"the file is too large"));
+    let mut read = |input: &mut dyn Read| input.take(MAX_BYTES as u64).read_to_end(&mut bytes);
+    let length = match source {
+        PemSource::File(path) => File::open(path).and_then(|mut file| read(&mut file)),
+        PemSource::Text { bytes: text, .. } => read(&mut &text[..]),
+    };
+    if length.map_err(|error| unreadable(what, source, &error))? == MAX_BYTES {
+        return Err(unreadable(what, source, &"it is too large"));
     }
     // PEM is ASCII. This removes byte-order marks, also between joined files, and the zeros of
     // UTF-16.
@@ -106,7 +112,11 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|window| window == part)
 }
 
-pub(super) fn unreadable(what: &str, path: &Path, error: &dyn fmt::Display) -> Error {
-    let text = format!("the {what} in {} cannot be used: {error}", path.display());
-    descriptors::lacking_now().unwrap_or_else(|| Error::new(Status::Invalid, text))
+pub(super) fn unreadable(what: &str, source: &PemSource, error: &dyn fmt::Display) -> Error {
+    let unusable =
+        Error::new(Status::Invalid, format!("the {what} in {source} cannot be used: {error}"));
+    match source {
+        PemSource::File(_) => descriptors::lacking_now().unwrap_or(unusable),
+        PemSource::Text { .. } => unusable,
+    }
 }

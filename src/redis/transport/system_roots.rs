@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use rustls::pki_types::CertificateDer;
 
 use super::pem;
+use crate::base::pem_source::PemSource;
 
 /// Part of every macOS. It lacks what an administrator has added to the keychain.
 const MACOS_BUNDLE: &str = "/etc/ssl/cert.pem";
@@ -27,7 +28,7 @@ pub(super) fn load() -> Vec<CertificateDer<'static>> {
         env::split_paths(&directories).filter(|path| !path.as_os_str().is_empty()).collect();
     let bundle = directories.is_empty().then(|| MACOS_BUNDLE.into());
     let file = env::var_os("SSL_CERT_FILE").map(PathBuf::from).or(bundle);
-    let in_file = file.map(|path| pem::certificates(&path));
+    let in_file = file.map(|path| pem::certificates(&PemSource::File(path)));
     directories.iter().map(|path| pem::directory(path)).chain(in_file).flatten().flatten().collect()
 }
 

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -24,13 +23,14 @@ use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::TlsOptions;
+use crate::base::pem_source::PemSource;
 
 /// The TLS configuration of a client. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Tls(Arc<Mutex<Arc<Loaded>>>);
 
 impl Tls {
-    /// Reads the files that the options name. Fails if one of them cannot be used.
+    /// Reads the files and texts of the options. Fails if one of them cannot be used.
     pub(crate) fn load(options: &TlsOptions) -> Result<Self> {
         Ok(Self(Arc::new(Mutex::new(Arc::new(Loaded::read(options)?)))))
     }
@@ -99,7 +99,7 @@ impl Loaded {
         let verifier = if options.unverified {
             None
         } else {
-            let (roots, listed) = roots(options.ca_file.as_deref())?;
+            let (roots, listed) = roots(options.ca.as_ref())?;
             Some(Arc::new(Verifier::new(roots, listed, provider.signature_verification_algorithms)))
         };
         let judge: Arc<dyn ServerCertVerifier> = match &verifier {
@@ -137,10 +137,10 @@ pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>> {
     })
 }
 
-/// Returns the trusted CAs, and the certificates of the file as they are.
-fn roots(ca_file: Option<&Path>) -> Result<(RootCertStore, Vec<CertificateDer<'static>>)> {
+/// Returns the trusted CAs, and the certificates of the source as they are.
+fn roots(ca: Option<&PemSource>) -> Result<(RootCertStore, Vec<CertificateDer<'static>>)> {
     let mut roots = RootCertStore::empty();
-    let Some(path) = ca_file else {
+    let Some(source) = ca else {
         // Some systems have certificates that cannot be parsed. They are left out.
         roots.add_parsable_certificates(system_roots::load());
         if roots.is_empty() {
@@ -150,10 +150,13 @@ fn roots(ca_file: Option<&Path>) -> Result<(RootCertStore, Vec<CertificateDer<'s
         }
         return Ok((roots, Vec::new()));
     };
-    let found = if path.is_dir() { directory(path)? } else { certificates(path)? };
+    let found = match source {
+        PemSource::File(path) if path.is_dir() => directory(path)?,
+        _ => certificates(source)?,
+    };
     for certificate in &found {
         let add = roots.add(certificate.clone());
-        add.map_err(|_| unreadable("certificate", path, &"it has an invalid certificate"))?;
+        add.map_err(|_| unreadable("certificate", source, &"it has an invalid certificate"))?;
     }
     Ok((roots, found))
 }

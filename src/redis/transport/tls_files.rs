@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::pem::files_in;
 use crate::base::options::TlsOptions;
+use crate::base::pem_source::PemSource;
 
 /// The inode, the size and the time of the last change. `None` for a missing file.
 type Stamp = Option<(u64, u64, i64, i64)>;
@@ -24,7 +25,8 @@ impl TlsFiles {
         let (mut options, mut paths) = (options.clone(), Vec::new());
         let own =
             options.client_certificate.iter_mut().flat_map(|(certificate, key)| [certificate, key]);
-        for path in own.chain(&mut options.ca_file) {
+        for source in own.chain(&mut options.ca) {
+            let PemSource::File(path) = source else { continue };
             if path.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir()) {
                 return None;
             }

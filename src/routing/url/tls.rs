@@ -6,6 +6,7 @@ use percent_encoding::percent_decode_str;
 use super::error::invalid;
 use crate::base::error::{Error, Result};
 use crate::base::options::TlsOptions;
+use crate::base::pem_source::PemSource;
 
 /// What a parameter sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -104,14 +105,14 @@ fn apply(given: &[TlsParameter], options: &TlsOptions) -> Result<TlsOptions> {
     };
     let mut tls = options.clone();
     if let Some(TlsParameter { name, value, .. }) = find(Setting::CaFile)? {
-        put(&mut tls.ca_file, name, value.into())?;
+        put(&mut tls.ca, name, PemSource::file(value))?;
     }
     match (find(Setting::CertFile)?, find(Setting::KeyFile)?) {
         (Some(certificate), key) => {
             // Without a key file, the certificate's file has to contain the key too.
             let (certificate_file, key_file) =
                 (&certificate.value, &key.unwrap_or(certificate).value);
-            let files = (certificate_file.into(), key_file.into());
+            let files = (PemSource::file(certificate_file), PemSource::file(key_file));
             put(&mut tls.client_certificate, certificate.name, files)?;
         }
         (None, Some(key)) => {
@@ -203,8 +204,8 @@ mod tests {
     #[test]
     fn tls_parameters_of_other_libraries_have_the_same_effect() {
         let whole = TlsOptions {
-            ca_file: Some("/a b/c+a.pem".into()),
-            client_certificate: Some(("c.pem".into(), "k.pem".into())),
+            ca: Some(PemSource::file("/a b/c+a.pem")),
+            client_certificate: Some((PemSource::file("c.pem"), PemSource::file("k.pem"))),
             server_name: None,
             unverified: false,
         };
@@ -228,8 +229,8 @@ mod tests {
             assert_eq!(taken(query, &TlsOptions::default()).1, wanted, "{query}");
         }
         let both = taken("?ssl_certfile=b.pem", &TlsOptions::default()).1.client_certificate;
-        assert_eq!(both, Some(("b.pem".into(), "b.pem".into())));
-        let options = TlsOptions { ca_file: Some("o.pem".into()), ..Default::default() };
+        assert_eq!(both, Some((PemSource::file("b.pem"), PemSource::file("b.pem"))));
+        let options = TlsOptions { ca: Some(PemSource::file("o.pem")), ..Default::default() };
         let wanted = TlsOptions { server_name: Some("n".into()), ..options.clone() };
         assert_eq!(taken("?tls_server_name=n", &options).1, wanted);
     }
@@ -237,8 +238,8 @@ mod tests {
     #[test]
     fn errors_for_wrong_tls_parameters_contain_no_secret() {
         let options = TlsOptions {
-            ca_file: Some("o.pem".into()),
-            client_certificate: Some(("c.pem".into(), "k.pem".into())),
+            ca: Some(PemSource::file("o.pem")),
+            client_certificate: Some((PemSource::file("c.pem"), PemSource::file("k.pem"))),
             server_name: Some("o".into()),
             unverified: true,
         };

@@ -1,6 +1,7 @@
 //! Locks over TLS, with certificates that the tests make.
 
 mod files;
+mod texts;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -10,7 +10,10 @@ module Portalock
       tls_insecure_no_verification
     ].freeze
     # The settings with one or more texts.
-    TEXTS = %i[label prefix password_file tls_ca_file tls_client_certificate tls_server_name].freeze
+    TEXTS = %i[
+      label prefix password_file tls_ca_file tls_ca_pem tls_client_certificate tls_client_certificate_pem
+      tls_server_name
+    ].freeze
     # The settings with a time.
     SPANS = %i[
       connect_timeout keepalive session_timeout grace check_interval unavailable_timeout health_check_interval
@@ -61,15 +64,21 @@ module Portalock
 
       # Returns the TLS settings of a client.
       # @return [Hash]
-      def tls(tls_ca_file: nil, tls_client_certificate: nil, tls_server_name: nil,
-              tls_insecure_no_verification: nil)
-        tls_client_certificate &&= Array(tls_client_certificate).then { |files| files.size == 1 ? files * 2 : files }
-        if tls_client_certificate && tls_client_certificate.size != 2
-          raise Invalid, "tls_client_certificate must be one file, or two files: the certificate and the key"
+      def tls(tls_ca_file: nil, tls_ca_pem: nil, tls_client_certificate: nil, tls_client_certificate_pem: nil,
+              tls_server_name: nil, tls_insecure_no_verification: nil)
+        raise Invalid, "set tls_ca_file or tls_ca_pem, but not both" if tls_ca_file && tls_ca_pem
+        if tls_client_certificate && tls_client_certificate_pem
+          raise Invalid, "set tls_client_certificate or tls_client_certificate_pem, but not both"
         end
 
-        { tls_ca_file: tls_ca_file, tls_client_certificate: tls_client_certificate,
-          tls_server_name: tls_server_name, tls_insecure_no_verification: tls_insecure_no_verification }
+        tls_client_certificate &&= certificate_and_key(tls_client_certificate, "tls_client_certificate", "file")
+        # A forked child makes its client from these texts. So copy them: the program may wipe its own.
+        tls_ca_pem &&= tls_ca_pem.dup
+        tls_client_certificate_pem &&=
+          certificate_and_key(tls_client_certificate_pem, "tls_client_certificate_pem", "text").map(&:dup)
+
+        { tls_ca_file:, tls_ca_pem:, tls_client_certificate:, tls_client_certificate_pem:, tls_server_name:,
+          tls_insecure_no_verification: }
       end
 
       # @param string [String, Symbol, #to_str, #to_path]
@@ -97,6 +106,14 @@ module Portalock
 
       private
 
+      def certificate_and_key(value, option, kind)
+        given = Array(value)
+        return given * 2 if given.size == 1
+        return given if given.size == 2
+
+        raise Invalid, "#{option} must be one #{kind}, or two #{kind}s: the certificate and the key"
+      end
+
       def plain(string, what)
         return string.name if string.is_a?(Symbol)
         return string.to_str if string.respond_to?(:to_str)
@@ -116,7 +133,7 @@ module Portalock
         setter = :"pl_#{kind}_options_set_#{name}"
         return Native.call(setter, pointer, *values) if Native.respond_to?(setter)
 
-        # An older library lacks the setters of newer flags, which are off by default.
+        # An older library lacks the setters of newer options, which are off by default.
         raise Unsupported, "libportalock #{Native.pl_version} lacks the option #{name}" if value
       end
 

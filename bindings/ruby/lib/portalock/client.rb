@@ -33,11 +33,14 @@ module Portalock
     #   default is the system's CAs
     # @param tls_client_certificate [Array<String>, String, nil] the PEM files of the certificate and of the private
     #   key that the client sends to a server that asks for them, or one file with both
+    # @param tls_ca_pem [String, nil] in place of tls_ca_file, the PEM text itself
+    # @param tls_client_certificate_pem [Array<String>, String, nil] in place of tls_client_certificate, the PEM texts
+    #   themselves. No error shows them
     # @param tls_server_name [String, nil] the host name or IP address that the server's certificate must
     #   contain. The default is the host of the URL, or the host that the sentinels or the cluster nodes name
     # @param tls_insecure_no_verification [Boolean, nil] accept any certificate. This is for tests only
     # @raise [Invalid] an argument is not valid
-    # @raise [Unsupported] the scheme is unknown
+    # @raise [Unsupported] the scheme is unknown, or a PEM text is given and the library is older than 0.10.0
     def initialize(url, connect_timeout: nil, pool_size: nil, shared_connection: nil, keepalive: nil,
                    idle_timeout: nil, prefix: nil, password_file: nil, **tls)
       @url = Arguments.text(url, "the URL")

@@ -104,6 +104,8 @@ module Portalock
     fallible :pl_client_options_set_keepalive, %i[pointer int64]
     fallible :pl_client_options_set_tls_ca_file, %i[pointer string]
     fallible :pl_client_options_set_tls_client_certificate, %i[pointer string string]
+    optional :pl_client_options_set_tls_ca_pem, %i[pointer string pointer], :int32
+    optional :pl_client_options_set_tls_client_certificate_pem, %i[pointer string string pointer], :int32
     fallible :pl_client_options_set_tls_server_name, %i[pointer string]
     fallible :pl_client_options_set_tls_insecure_no_verification, %i[pointer bool]
     attach_function :pl_client_options_free, [:pointer], :void
