@@ -57,6 +57,16 @@ public:
         return ping_checked(limit, &ec, ec);
     }
 
+    /// Waits until the server has answered all that the client's locks have sent. Call it before the program exits,
+    /// after releases that did not wait for the server. Throws errc::timeout if the server has not answered in time.
+    /// See pl_client_flush.
+    void flush(timeout limit) const { detail::ask(pl_client_flush, native_handle(), limit.to_c()).check(); }
+    /// Sets `ec` after an error.
+    void flush(timeout limit, std::error_code &ec) const noexcept
+    {
+        detail::ask(pl_client_flush, native_handle(), limit.to_c()).store(ec);
+    }
+
     /// Returns the holders and waiters of a lock. Uses a connection of its own. Throws errc::unclear if some
     /// members do not answer within `limit`. The lock may then be held.
     holders probe_holders(const std::string &name, timeout limit) const
