@@ -492,7 +492,8 @@ typedef int32_t pl_stat;
 
 /**
  * An acquire that `pl_lock_acquire_start` or `pl_lock_acquire_begin` started has ended. `pl_event_status`
- * has the result.
+ * has the result. A grant turns into `PL_CANCELLED` if the program releases it and begins a newer acquire before it
+ * fetches this event.
  */
 #define PL_EVENT_ACQUIRED 1
 
@@ -1087,6 +1088,9 @@ void pl_election_resign(struct pl_election *election);
 
 /**
  * Resigns, and frees an election. Ignores `NULL` and an election that was freed before.
+ *
+ * Waits until the election's callback has returned. A leader then waits up to 2 s for the server to confirm the
+ * release.
  */
 void pl_election_free(struct pl_election *election);
 
@@ -1259,7 +1263,7 @@ void pl_event_free(struct pl_event *event);
  *
  * The result goes to the callback. Without a callback, it goes to the event queue of the client as
  * `PL_EVENT_ACQUIRED`. `pl_lock_cancel` ends the acquire with `PL_CANCELLED`. `pl_lock_free` ends it without
- * a result.
+ * a result, and `pl_lock_abandon` without an event.
  *
  * @param lock        the lock
  * @param mode        `PL_MODE_SHARED`, `PL_MODE_EXCLUSIVE`, or `PL_MODE_NONE` for the mode of the lock's
@@ -1671,9 +1675,29 @@ pl_status pl_lock_release_wait(struct pl_lock *lock,
  * Cancels an acquire of this lock that is running in another thread. The acquire returns `PL_CANCELLED`,
  * unless it gets the lock first. Does nothing if no acquire is running. Does not wait for the server.
  *
+ * A started acquire ends a little later, and until then the next one gets `PL_ACTIVE`. `pl_lock_abandon` ends it at
+ * once.
+ *
  * A signal handler must not call it: it locks a mutex that the interrupted thread may have.
  */
 void pl_lock_cancel(struct pl_lock *lock);
+
+/**
+ * Gives up a started acquire, whether it is still waiting or was just granted: for event loops. Cancels the acquire
+ * or releases the hold, and removes the events of this object that are not fetched. A pending verification or release
+ * ends without its event. The object can then start its next acquire, and no event of the old one comes. Ignores
+ * `NULL`, a lock that was freed before, and one that a parent of this process made.
+ *
+ * It never waits for the server or for a callback. So a callback of the old acquire may still come, even with
+ * `PL_OK`, and has to be ignored.
+ *
+ * The period of `hold_at_least` is given back, in the background, only if this call has removed the event of an
+ * exclusive grant.
+ *
+ * For an acquire that blocks another thread, this is `pl_lock_cancel`. Once that acquire has got the lock, it is a
+ * hold, and this call releases it. A signal handler must not call it.
+ */
+void pl_lock_abandon(struct pl_lock *lock);
 
 /**
  * Returns whether the lock is held, as far as this process knows. Does not block, and makes no system call.
@@ -2151,6 +2175,19 @@ pl_status pl_client_options_set_tls_ca_file(struct pl_client_options *options,
                                             struct pl_error **error);
 
 /**
+ * Like `pl_client_options_set_tls_ca_file`, but takes the PEM text itself. Of the two, the later call counts.
+ * `pl_client_new` checks the text as it checks a file.
+ *
+ * @param options  the options
+ * @param text     the certificates of the CAs; copied. The default is the system's CAs
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_client_options_set_tls_ca_pem(struct pl_client_options *options,
+                                           const char *text,
+                                           struct pl_error **error);
+
+/**
  * Sets the certificate that the client sends to a server that asks for one.
  *
  * @param options      the options
@@ -2165,46 +2202,6 @@ pl_status pl_client_options_set_tls_client_certificate(struct pl_client_options 
                                                        const char *certificate,
                                                        const char *key,
                                                        struct pl_error **error);
-
-/**
- * Sets the name that the server's certificate must contain. With sentinels or a cluster this applies to
- * every server.
- *
- * @param options  the options
- * @param name     a host name or an IP address. The default is the host of the URL, or the host that the
- *                 sentinels or the cluster nodes name
- * @param error    receives the error; may be `NULL`
- * @return `PL_OK` or `PL_INVALID`
- */
-pl_status pl_client_options_set_tls_server_name(struct pl_client_options *options,
-                                                const char *name,
-                                                struct pl_error **error);
-
-/**
- * Like `pl_client_options_set_tls_ca_file`, but takes the PEM text itself. Of the two, the later call counts.
- * `pl_client_new` checks the text as it checks a file.
- *
- * @param options  the options
- * @param text     the certificates of the CAs; copied. The default is the system's CAs
- * @param error    receives the error; may be `NULL`
- * @return `PL_OK` or `PL_INVALID`
- */
-pl_status pl_client_options_set_tls_ca_pem(struct pl_client_options *options,
-                                           const char *text,
-                                           struct pl_error **error);
-
-/**
- * Sets whether the client accepts any certificate of a server. This is for tests only: an attacker on the
- * network can then read and change everything, including the password.
- *
- * @param options  the options
- * @param yes      the default is `false`
- * @param error    receives the error; may be `NULL`
- * @return `PL_OK` or `PL_INVALID`
- */
-pl_status pl_client_options_set_tls_insecure_no_verification(struct pl_client_options *options,
-                                                             bool yes,
-                                                             struct pl_error **error);
 
 /**
  * Like `pl_client_options_set_tls_client_certificate`, but takes the PEM texts themselves. Of the two, the later call
@@ -2223,6 +2220,33 @@ pl_status pl_client_options_set_tls_client_certificate_pem(struct pl_client_opti
                                                            const char *certificate,
                                                            const char *key,
                                                            struct pl_error **error);
+
+/**
+ * Sets the name that the server's certificate must contain. With sentinels or a cluster this applies to
+ * every server.
+ *
+ * @param options  the options
+ * @param name     a host name or an IP address. The default is the host of the URL, or the host that the
+ *                 sentinels or the cluster nodes name
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_client_options_set_tls_server_name(struct pl_client_options *options,
+                                                const char *name,
+                                                struct pl_error **error);
+
+/**
+ * Sets whether the client accepts any certificate of a server. This is for tests only: an attacker on the
+ * network can then read and change everything, including the password.
+ *
+ * @param options  the options
+ * @param yes      the default is `false`
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_client_options_set_tls_insecure_no_verification(struct pl_client_options *options,
+                                                             bool yes,
+                                                             struct pl_error **error);
 
 /**
  * Frees client options. Ignores `NULL` and options that were freed before.

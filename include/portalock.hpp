@@ -1214,6 +1214,29 @@ public:
             cancel_again(guard);
     }
 
+    /// Gives up a started acquire or a hold, and lets the next thread have its turn.
+    void abandon() noexcept
+    {
+        if (is_opaque())
+            return pl_lock_abandon(handle());
+        std::unique_lock<std::mutex> guard(mutex_);
+        if (current_ != nullptr || (first_ != nullptr && !is_counted(hold_))) {
+            guard.unlock();
+            return cancel();
+        }
+        // Another thread is releasing, and passes the turn on itself.
+        if (phase_ == phase::changing)
+            return;
+        std::optional<pl_hold> own;
+        const bool has_lost_turn = !owed_.empty() && is_late(owed_, own, this_thread_mark());
+        if (has_lost_turn && is_counted(hold_))
+            return;
+        if (has_other_readers())
+            return remove_reader(this_thread_mark());
+        pl_lock_abandon(handle());
+        become(phase::idle);
+    }
+
     /// Cancels one acquire, or prevents its start.
     void stop(want &mine) noexcept
     {
@@ -1943,6 +1966,19 @@ public:
     [[PORTALOCK_ABI]] void acquire_start(mode wanted, timeout limit, std::error_code &ec) noexcept
     {
         start_c(wanted, limit, nobody()).store(ec);
+    }
+
+    /// Gives up an acquire_start(), whether it is still waiting or was just granted. Cancels the acquire or releases
+    /// the hold, and removes the events of this object that are not fetched. The object can then start its next
+    /// acquire. It never waits for the server or for a callback, so `done` may still be called, even without an error.
+    /// See pl_lock_abandon.
+    ///
+    /// If the object is not held, and threads wait to lock it, this is cancel(). If several threads read, one of them
+    /// leaves, as with release_nowait().
+    [[PORTALOCK_ABI]] void abandon() noexcept
+    {
+        if (turns_)
+            turns_->abandon();
     }
 
     /// Like release(), but never waits for the server. Returns `true` if the result follows as event_type::released,

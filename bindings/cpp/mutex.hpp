@@ -335,6 +335,19 @@ public:
         start_c(wanted, limit, nobody()).store(ec);
     }
 
+    /// Gives up an acquire_start(), whether it is still waiting or was just granted. Cancels the acquire or releases
+    /// the hold, and removes the events of this object that are not fetched. The object can then start its next
+    /// acquire. It never waits for the server or for a callback, so `done` may still be called, even without an error.
+    /// See pl_lock_abandon.
+    ///
+    /// If the object is not held, and threads wait to lock it, this is cancel(). If several threads read, one of them
+    /// leaves, as with release_nowait().
+    [[PORTALOCK_ABI]] void abandon() noexcept
+    {
+        if (turns_)
+            turns_->abandon();
+    }
+
     /// Like release(), but never waits for the server. Returns `true` if the result follows as event_type::released,
     /// and `false` if the release has succeeded already. Throws errc::invalid, and keeps the lock, if
     /// client::event_fd() was not called before.

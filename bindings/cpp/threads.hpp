@@ -269,6 +269,29 @@ public:
             cancel_again(guard);
     }
 
+    /// Gives up a started acquire or a hold, and lets the next thread have its turn.
+    void abandon() noexcept
+    {
+        if (is_opaque())
+            return pl_lock_abandon(handle());
+        std::unique_lock<std::mutex> guard(mutex_);
+        if (current_ != nullptr || (first_ != nullptr && !is_counted(hold_))) {
+            guard.unlock();
+            return cancel();
+        }
+        // Another thread is releasing, and passes the turn on itself.
+        if (phase_ == phase::changing)
+            return;
+        std::optional<pl_hold> own;
+        const bool has_lost_turn = !owed_.empty() && is_late(owed_, own, this_thread_mark());
+        if (has_lost_turn && is_counted(hold_))
+            return;
+        if (has_other_readers())
+            return remove_reader(this_thread_mark());
+        pl_lock_abandon(handle());
+        become(phase::idle);
+    }
+
     /// Cancels one acquire, or prevents its start.
     void stop(want &mine) noexcept
     {

@@ -193,7 +193,8 @@ impl<'a> Hold<'a> {
     ) -> Result<bool> {
         self.lock.check_start(None, false)?;
         let (core, hold) = (self.lock.core.clone(), self.id.0);
-        let outcome = begin(self).start(move |outcome| core.handle().report(event(hold, outcome)));
+        let report = move |outcome| core.handle().report(event(hold, outcome));
+        let outcome = begin(self).start(&self.lock.operations, report);
         outcome.map_or(Ok(true), |outcome| outcome.map(|()| false))
     }
 }

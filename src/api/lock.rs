@@ -8,7 +8,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::lock::driver::{
-    AcquiredCallback, Handle, LingeringLocks, Lockable, LostCallback, Operation, Tally, WaitReason,
+    AcquiredCallback, Handle, LingeringLocks, Lockable, LostCallback, Operation, StartedOperations,
+    Tally, WaitReason,
 };
 use crate::lock::state::{HoldId, Release};
 use crate::protocol::Mode;
@@ -26,6 +27,7 @@ use crate::protocol::Mode;
 /// this type too.
 pub struct Lock {
     pub(super) core: Arc<dyn Lockable>,
+    pub(super) operations: StartedOperations,
     /// After a release, a member may stay on the lock channel until its period ends. This reference
     /// keeps such members of the client there while this object lives, even if the client is
     /// dropped. Set only with `hold_at_least`.
@@ -57,7 +59,11 @@ impl Lock {
         if has_period {
             core.report_parts_to(lingering);
         }
-        Self { core, _lingering: has_period.then(|| lingering.clone()) }
+        Self {
+            core,
+            operations: StartedOperations::default(),
+            _lingering: has_period.then(|| lingering.clone()),
+        }
     }
 
     pub(super) fn handle(&self) -> &Handle {
@@ -309,6 +315,37 @@ impl Lock {
         if self.handle().generation.is_ours() {
             self.core.cancel(None);
         }
+    }
+
+    /// Gives up a started acquire, whether it is still waiting or was just granted. Cancels the
+    /// acquire or releases the hold, and removes the events of this object that are not fetched.
+    /// The object can then start its next acquire, and no event of the old one comes.
+    ///
+    /// It never waits for the server or for a callback. So a callback of the old acquire may still
+    /// come, even with `Ok`, and has to be ignored.
+    ///
+    /// The period of [`hold_at_least`](crate::LockOptions::hold_at_least) is given back, in the
+    /// background, only if this call has removed the event of an exclusive grant.
+    ///
+    /// For an acquire that blocks another thread, this is [`cancel`](Self::cancel).
+    pub fn abandon(&self) {
+        if !self.handle().generation.is_ours() {
+            return;
+        }
+        // Each step names the hold, because a callback may start the next acquire meanwhile.
+        let hold = self.handle().latest_hold();
+        let blocks_a_thread = self.core.blocks_a_thread(hold);
+        self.core.cancel(Some(hold));
+        if blocks_a_thread {
+            return;
+        }
+        self.operations.cut_short();
+        // A program that has fetched the grant, or got it otherwise, may have done its work.
+        let was_grant_unseen = self.handle().drop_events(hold);
+        if was_grant_unseen {
+            self.core.give_period_back(Some(hold));
+        }
+        let _ = self.end(Some(hold), Release::Abandon);
     }
 
     /// Returns whether the lock is held, as far as this process knows. Does not block, and makes no

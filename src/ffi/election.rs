@@ -133,6 +133,9 @@ pub extern "C" fn pl_election_resign(election: *mut pl_election) {
 }
 
 /// Resigns, and frees an election. Ignores `NULL` and an election that was freed before.
+///
+/// Waits until the election's callback has returned. A leader then waits up to 2 s for the server to confirm the
+/// release.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_election_free(election: *mut pl_election) {
     let _order = sanitizer::exchange();

@@ -1,13 +1,12 @@
 //! Queues of log lines, and the thread that feeds a handler from one.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use log::Record;
 
+use crate::api::EventKind;
 use crate::api::log_line::log_entry;
-use crate::api::{Event, EventKind};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::lock::driver::Events;
@@ -15,11 +14,7 @@ use crate::runtime::spawn;
 
 /// Adds a line to a queue. A full queue only counts it.
 pub(super) fn enqueue(queue: &Events, record: &Record) {
-    // The queue drops the events of a closed lock object. Log lines belong to none.
-    static NEVER_CLOSED: AtomicBool = AtomicBool::new(false);
-
-    let kind = EventKind::Log(Box::new(log_entry(record)));
-    queue.push(Event { kind, name: String::new(), tag: 0 }, &NEVER_CLOSED);
+    queue.push_without_lock(EventKind::Log(Box::new(log_entry(record))));
 }
 
 /// A queue with a thread that does nothing but empty it. Both last until the process ends.

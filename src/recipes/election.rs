@@ -1,11 +1,10 @@
 //! An election: the leader is the holder of a lock, and the other candidates wait for it.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use crate::api::{Client, Event, EventKind, Lock};
+use crate::api::{Client, EventKind, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::Loss;
 use crate::base::oneshot::Oneshot;
@@ -107,7 +106,7 @@ impl Election {
         }
         if let Some(events) = self.client.events.get() {
             let kind = EventKind::Acquired(Err(Error::new(Status::Cancelled, "it resigns")));
-            events.push(Event { kind, name: String::new(), tag: 0 }, &AtomicBool::new(false));
+            events.push_without_lock(kind);
         }
         if let Some(_awaiting) = Awaiting::begin(self.thread) {
             self.ended.wait();

@@ -140,6 +140,11 @@ static void cancel(uint64_t *dice)
     (below(dice, 2) ? pl_lock_cancel : pl_lock_cancel_overdue)(any_lock(dice));
 }
 
+static void abandon(uint64_t *dice)
+{
+    pl_lock_abandon(any_lock(dice));
+}
+
 /* The three calls need not match: each may get another lock. */
 static void count_callers(uint64_t *dice)
 {
@@ -332,7 +337,8 @@ static void look(uint64_t *dice)
     CHECK(pl_lock_slot_at(lock, 1) < 2 && pl_lock_slot_at(lock, 2) == -1);
 }
 
-static pl_lock *new_lock(uint64_t *dice)
+/* Makes a lock of this client. With NULL it takes any of the common ones. */
+static pl_lock *new_lock_of(const pl_client *owner, uint64_t *dice)
 {
     pl_lock *lock = NULL;
     pl_lock_options *options = NULL;
@@ -358,7 +364,7 @@ static pl_lock *new_lock(uint64_t *dice)
     ANSWERS(PL_OK, pl_lock_options_set_take(options, kind == 0 ? 1 + below(dice, 2) : 1, &error));
     /* Another thread may free the client at any moment. Then the next one is tried. */
     while (!lock) {
-        const pl_client *client = any_client(dice);
+        const pl_client *client = owner ? owner : any_client(dice);
         const pl_mode modes[] = {PL_MODE_EXCLUSIVE, PL_MODE_SHARED};
         switch (kind) {
         case 0: ONE_OF(ALWAYS, pl_semaphore_new(client, "permits", 2, options, &lock, &error)); break;
@@ -369,6 +375,11 @@ static pl_lock *new_lock(uint64_t *dice)
     }
     pl_lock_options_free(options);
     return lock;
+}
+
+static pl_lock *new_lock(uint64_t *dice)
+{
+    return new_lock_of(NULL, dice);
 }
 
 static void replace_lock(uint64_t *dice)
@@ -531,6 +542,50 @@ static void use_own_lock(uint64_t *dice)
     pl_lock_free(lock);
 }
 
+/* Checks that the next acquire of an abandoned lock has one result, and that no loss is told before it. */
+static void check_one_result(const pl_client *client, pl_lock *lock)
+{
+    for (bool has_result = false; !has_result;) {
+        pl_event *event = NULL;
+        ANSWERS(PL_OK, pl_client_next_event(client, PL_WAIT_FOREVER, &event, &error));
+        const pl_event_type type = pl_event_type_of(event);
+        has_result = type == PL_EVENT_ACQUIRED;
+        CHECK(has_result || type == PL_EVENT_TROUBLE || type == PL_EVENT_REAPED);
+        CHECK(pl_event_status(event) != PL_CANCELLED);
+        if (has_result && pl_event_status(event) == PL_OK)
+            ONE_OF(MAY(PL_OK) | MAY(PL_LOST) | MAY(PL_TIMEOUT), pl_lock_verify(lock, 0, &error));
+        pl_event_free(event);
+    }
+}
+
+/* Races pl_lock_abandon against grants and losses. No other thread knows this client, so every event is this lock's. */
+static void abandon_own_lock(uint64_t *dice)
+{
+    const pl_acquired_callback none = {NULL, NULL, NULL};
+    pl_client *client = new_client(dice);
+    pl_lock *lock = new_lock_of(client, dice);
+    int fd = -1;
+    ANSWERS(PL_OK, pl_client_event_fd(client, &fd, &error));
+    for (int round = 0; round < 8; round++) {
+        pl_event *event = NULL;
+        bool pending;
+        ANSWERS(PL_OK, pl_lock_acquire_start(lock, PL_MODE_NONE, soon(dice), none, &error));
+        if (below(dice, 3) == 0)
+            check_one_result(client, lock);
+        const struct timespec pause = {0, 1000L << below(dice, 15)};
+        nanosleep(&pause, NULL);
+        if (below(dice, 4) == 0)
+            ONE_OF(RELEASE | MAY(PL_TIMEOUT),
+                   pl_hold_release_wait_begin(lock, pl_lock_latest_hold(lock), soon(dice), &pending, &error));
+        pl_lock_abandon(lock);
+        ANSWERS(PL_NOT_HELD, pl_lock_release(lock, &error));
+        ANSWERS(PL_OK, pl_client_next_event(client, below(dice, 2), &event, &error));
+        CHECK(event == NULL);
+    }
+    pl_lock_free(lock);
+    pl_client_free(client);
+}
+
 static void rest(uint64_t *dice)
 {
     check_sleep(below(dice, 5));
@@ -548,6 +603,7 @@ static const struct action {
     {5, "try to acquire", try_acquire},
     {5, "try to acquire shared", try_acquire_shared},
     {8, "cancel", cancel},
+    {6, "abandon", abandon},
     {12, "release", release},
     {4, "release unused", release_unused},
     {4, "release without waiting", release_nowait},
@@ -580,6 +636,7 @@ static const struct action {
     {3, "read the numbers", read_stats},
     {1, "count callers", count_callers},
     {6, "use an own lock", use_own_lock},
+    {4, "abandon an own lock", abandon_own_lock},
     {5, "rest", rest},
 };
 

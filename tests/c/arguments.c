@@ -209,6 +209,8 @@ static void locks(void)
     ANSWERS(PL_INVALID, pl_lock_release(NULL, &error));
     pl_lock_cancel(lock);
     pl_lock_cancel(NULL);
+    pl_lock_abandon(lock);
+    pl_lock_abandon(NULL);
     CHECK(!pl_lock_is_held(NULL) && pl_lock_name(NULL)[0] == '\0');
 
     /* `drop` is called exactly once, also if the call fails. */
@@ -231,6 +233,7 @@ static void locks(void)
     ANSWERS(PL_INVALID, pl_lock_on_lost(lock, callback, &error));
     CHECK(drops == 4);
     CHECK(!pl_lock_is_held(lock) && pl_lock_name(lock)[0] == '\0');
+    pl_lock_abandon(lock);
     pl_lock_cancel(lock);
 }
 

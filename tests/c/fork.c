@@ -35,6 +35,7 @@ static void as_child(const char *url, pl_client *client, pl_lock *held, pl_lock 
     ANSWERS(PL_FORKED, pl_client_ping(client, 1000, NULL, &error));
     (void)pl_lock_holder_id(held, id, sizeof id, NULL);
     pl_lock_cancel(idle);
+    pl_lock_abandon(held);
     pl_lock_free(held);
     pl_lock_free(idle);
     pl_client_free(client);

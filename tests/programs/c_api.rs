@@ -48,6 +48,11 @@ fn an_event_loop_can_wait_for_locks() {
     run_program("tests/c/events.c");
 }
 
+#[test]
+fn abandoning_never_waits_for_the_server() {
+    run_program("tests/c/abandon.c");
+}
+
 /// Without a handler the library logs nothing. With one it logs nothing above the chosen level.
 #[test]
 fn the_log_is_empty_without_trouble() {

@@ -70,6 +70,11 @@ fn calls_in_odd_order_cause_no_crash_or_hang_with_clang() {
 }
 
 #[test]
+fn abandoning_respects_the_turns_of_threads() {
+    run_program(GCC, "c++17", &[], "tests/cpp/abandon.cpp");
+}
+
+#[test]
 fn the_header_works_without_exceptions_with_gcc() {
     run_program(GCC, "c++17", BARE, "tests/cpp/nothrow.cpp");
 }

@@ -242,6 +242,7 @@ impl World {
         let nobody = if which < 5 { PL_UNREACHABLE } else { PL_NOT_HELD };
         self.settle(status, place, if live && fine { nobody } else { PL_INVALID });
         pl_lock_cancel(lock);
+        pl_lock_abandon(lock);
         Ok(())
     }
 

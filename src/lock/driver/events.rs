@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use once_cell::race::OnceBox;
@@ -17,6 +17,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::log_entry::LogEntry;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
+use crate::lock::state::HoldId;
 use crate::redis::transport::await_descriptor;
 
 /// The number of events at which the queue is full. Beyond it, the queue still keeps the latest
@@ -33,13 +34,26 @@ pub struct Event {
     pub name: String,
     /// The tag of the lock ([`Lock::set_tag`](crate::Lock::set_tag)).
     pub tag: usize,
+    /// The latest acquire of the lock at the time of the event.
+    pub(super) hold: HoldId,
+}
+
+impl Event {
+    fn without_lock(kind: EventKind) -> Self {
+        Self { kind, name: String::new(), tag: 0, hold: HoldId(0) }
+    }
+
+    fn is_grant_of(&self, hold: HoldId) -> bool {
+        self.hold == hold && matches!(self.kind, EventKind::Acquired(Ok(())))
+    }
 }
 
 /// The kind of an event.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum EventKind {
-    /// A started acquire has ended.
+    /// A started acquire has ended. A grant turns into `Cancelled` if the program releases it and
+    /// begins a newer acquire before it fetches this event.
     Acquired(Result<()>),
     /// A held lock is lost. If an event reports the grant, that event comes first.
     Lost(Loss),
@@ -62,6 +76,39 @@ pub enum EventKind {
     /// A release that the C interface has started for this hold has ended.
     #[doc(hidden)]
     Released(u64, Result<()>),
+}
+
+/// A lock object as the source of events. It knows which of them the program still wants.
+#[derive(Default)]
+pub(super) struct EventSource {
+    /// The events of acquires with a lower number are unwanted.
+    first_wanted: AtomicU64,
+}
+
+impl EventSource {
+    /// No acquire has such a high number, so no event is wanted.
+    const CLOSED: u64 = u64::MAX;
+
+    pub(super) fn close(&self) {
+        self.first_wanted.store(Self::CLOSED, Ordering::Release);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.first_wanted.load(Ordering::Acquire) == Self::CLOSED
+    }
+
+    /// Makes the events of this acquire unwanted, and those of all earlier ones.
+    pub(super) fn mute(&self, hold: HoldId) {
+        self.first_wanted.fetch_max(hold.0 + 1, Ordering::AcqRel);
+    }
+
+    fn wants(&self, event: &Event) -> bool {
+        event.hold.0 >= self.first_wanted.load(Ordering::Acquire)
+    }
+
+    fn address(&self) -> LockAddress {
+        std::ptr::from_ref(self).addr()
+    }
 }
 
 /// The events of a client and its locks. The queue exists only after the application has asked for
@@ -117,15 +164,23 @@ impl QueuedEvents {
         Some(event)
     }
 
-    fn forget(&mut self, lock: LockAddress) {
+    fn forget(&mut self, source: &EventSource) {
         let topics =
             [Topic::Result, Topic::Verification, Topic::Release, Topic::Loss, Topic::Notice]
-                .map(|topic| topic(lock));
-        self.events.retain(|(topic, _)| !topics.contains(topic));
+                .map(|topic| topic(source.address()));
+        self.events.retain(|(topic, event)| !topics.contains(topic) || source.wants(event));
         for topic in topics {
-            self.backlog.remove(topic);
+            if self.backlog.get(topic).is_some_and(|event| !source.wants(event)) {
+                self.backlog.remove(topic);
+            }
         }
         self.refill();
+    }
+
+    fn grant_of(&mut self, source: &EventSource, hold: HoldId) -> Option<&mut Event> {
+        let in_backlog = self.backlog.get(Topic::Result(source.address()));
+        let others = self.events.iter_mut().rev().map(|(_, event)| event);
+        in_backlog.into_iter().chain(others).find(|event| event.is_grant_of(hold))
     }
 
     fn refill(&mut self) {
@@ -186,13 +241,17 @@ impl EventBacklog {
             _ => 0,
         };
         let kind = EventKind::Overflow(before + 1);
-        self.append(Topic::Overflow, Event { kind, name: String::new(), tag: 0 });
+        self.append(Topic::Overflow, Event::without_lock(kind));
     }
 
     fn append(&mut self, topic: Topic, event: Event) {
         let position = self.by_position.last_key_value().map_or(0, |(last, _)| last + 1);
         self.positions.insert(topic, position);
         self.by_position.insert(position, (topic, event));
+    }
+
+    fn get(&mut self, topic: Topic) -> Option<&mut Event> {
+        self.by_position.get_mut(self.positions.get(&topic)?).map(|(_, event)| event)
     }
 
     fn remove(&mut self, topic: Topic) -> Option<Event> {
@@ -207,8 +266,8 @@ impl EventBacklog {
     }
 }
 
-/// Identifies a lock object by the address of its `closed` flag. Closing removes its events, before
-/// the address can be reused.
+/// Identifies a lock object by the address of its [`EventSource`]. Closing removes its events,
+/// before the address can be reused.
 type LockAddress = usize;
 
 impl Events {
@@ -230,17 +289,23 @@ impl Events {
         self.reader.as_raw_fd()
     }
 
-    /// Adds an event, unless its lock is closed. So no event of a lock comes after
-    /// [`forget`](Self::forget).
-    pub(crate) fn push(&self, event: Event, lock_closed: &AtomicBool) {
+    /// Adds an event, unless it is unwanted. So none that [`forget`](Self::forget) would have
+    /// removed comes after that call.
+    pub(super) fn push(&self, event: Event, source: &EventSource) {
         let mut queue = lock(&self.queue);
-        if queue.closed || lock_closed.load(Ordering::Acquire) {
+        if queue.closed || !source.wants(&event) {
             return;
         }
-        queue.push(Topic::of(&event, address_of(lock_closed)), event);
+        queue.push(Topic::of(&event, source.address()), event);
         if queue.events.len() == 1 {
             self.raise();
         }
+    }
+
+    /// Adds an event that belongs to no lock object.
+    pub(crate) fn push_without_lock(&self, kind: EventKind) {
+        static NO_LOCK: EventSource = EventSource { first_wanted: AtomicU64::new(0) };
+        self.push(Event::without_lock(kind), &NO_LOCK);
     }
 
     /// Waits for the next event. `None` if none comes before the given time. Fails if the client is
@@ -264,14 +329,24 @@ impl Events {
         }
     }
 
-    /// Removes the events of a closed lock.
-    pub(crate) fn forget(&self, lock_closed: &AtomicBool) {
+    /// Removes the unwanted events of a lock.
+    pub(super) fn forget(&self, source: &EventSource) {
         let mut queue = lock(&self.queue);
         if queue.events.is_empty() {
             return;
         }
-        queue.forget(address_of(lock_closed));
+        queue.forget(source);
         self.lower_if(queue.events.is_empty());
+    }
+
+    /// Turns the event of this grant into a failure. Returns `false` if the queue does not have
+    /// that event, for example because the program has fetched it.
+    pub(super) fn revoke_grant(&self, source: &EventSource, hold: HoldId) -> bool {
+        let mut queue = lock(&self.queue);
+        let Some(event) = queue.grant_of(source, hold) else { return false };
+        let text = "the lock was granted, but released before this event was fetched";
+        event.kind = EventKind::Acquired(Err(Error::new(Status::Cancelled, text)));
+        true
     }
 
     /// Closes the queue, and wakes the threads that wait for an event.
@@ -294,17 +369,13 @@ impl Events {
     }
 }
 
-fn address_of(lock_closed: &AtomicBool) -> LockAddress {
-    std::ptr::from_ref(lock_closed).addr()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::base::loss::LossReason;
 
     fn event(tag: usize) -> Event {
-        Event { kind: EventKind::Acquired(Ok(())), name: "name".into(), tag }
+        Event { kind: EventKind::Acquired(Ok(())), name: "name".into(), tag, hold: HoldId(1) }
     }
 
     fn notice(tag: usize) -> Event {
@@ -321,7 +392,12 @@ mod tests {
     }
 
     fn push(events: &Events, tag: usize) {
-        events.push(event(tag), &AtomicBool::new(false));
+        events.push(event(tag), &EventSource::default());
+    }
+
+    fn close(events: &Events, lock: &EventSource) {
+        lock.close();
+        events.forget(lock);
     }
 
     fn is_raised(events: &Events) -> bool {
@@ -351,7 +427,7 @@ mod tests {
     fn an_overflow_event_counts_the_dropped_events() {
         let events = Events::new().unwrap();
         for tag in 0..MAX_EVENTS + 3 {
-            events.push(notice(tag), &AtomicBool::new(false));
+            events.push(notice(tag), &EventSource::default());
         }
         for tag in 0..MAX_EVENTS {
             assert_eq!(next(&events).unwrap().tag, tag);
@@ -365,20 +441,20 @@ mod tests {
     #[test]
     fn a_full_queue_keeps_the_result_and_the_loss_of_every_lock_in_order() {
         let events = Events::new().unwrap();
-        let locks: Vec<_> = (0..2 * MAX_EVENTS).map(|_| AtomicBool::new(false)).collect();
+        let locks: Vec<_> = (0..2 * MAX_EVENTS).map(|_| EventSource::default()).collect();
         for (at, lock) in locks.iter().enumerate() {
             events.push(event(2 * at), lock);
             events.push(loss(2 * at + 1), lock);
         }
-        events.forget(&locks[0]);
-        events.forget(locks.last().unwrap());
+        close(&events, &locks[0]);
+        close(&events, locks.last().unwrap());
         assert!(tags(&events).into_iter().eq(2..2 * locks.len() - 2));
         assert!(!is_raised(&events));
     }
 
     #[test]
     fn the_queue_of_a_program_that_never_fetches_stays_bounded() {
-        let (events, lock) = (Events::new().unwrap(), AtomicBool::new(false));
+        let (events, lock) = (Events::new().unwrap(), EventSource::default());
         for round in 0..=MAX_EVENTS {
             events.push(event(round), &lock);
             events.push(loss(round + 1), &lock);
@@ -390,14 +466,44 @@ mod tests {
     #[test]
     fn events_of_a_closed_lock_are_removed() {
         let events = Events::new().unwrap();
-        let locks = [AtomicBool::new(false), AtomicBool::new(false)];
+        let locks = [EventSource::default(), EventSource::default()];
         // Both locks have the same tag.
         for at in [0, 1, 0] {
             events.push(event(7), &locks[at]);
         }
-        events.forget(&locks[0]);
+        close(&events, &locks[0]);
         assert_eq!(next(&events).unwrap().tag, 7);
         assert!(!is_raised(&events) && next(&events).is_none());
+    }
+
+    #[test]
+    fn muting_an_acquire_spares_the_events_of_a_later_one_also_in_a_full_queue() {
+        for others in [0, MAX_EVENTS] {
+            let events = Events::new().unwrap();
+            let lock = EventSource::default();
+            (0..others).for_each(|_| push(&events, 0));
+            events.push(loss(1), &lock);
+            events.push(Event { hold: HoldId(2), ..event(2) }, &lock);
+            lock.mute(HoldId(1));
+            events.forget(&lock);
+            events.push(loss(3), &lock);
+            assert_eq!(tags(&events)[others..], [2]);
+        }
+    }
+
+    #[test]
+    fn only_the_named_grant_is_revoked_also_in_a_full_queue() {
+        for others in [0, MAX_EVENTS] {
+            let events = Events::new().unwrap();
+            let lock = EventSource::default();
+            (0..others).for_each(|_| push(&events, 0));
+            events.push(Event { hold: HoldId(2), ..event(2) }, &lock);
+            assert!(!events.revoke_grant(&lock, HoldId(3)));
+            assert!(events.revoke_grant(&lock, HoldId(2)));
+            let failures = std::iter::from_fn(|| next(&events))
+                .filter(|event| matches!(event.kind, EventKind::Acquired(Err(_))));
+            assert!(failures.map(|event| event.tag).eq([2]));
+        }
     }
 
     #[test]

@@ -35,6 +35,8 @@ pub(crate) trait Lockable: Send + Sync + 'static {
     /// Cancels the acquire. If `only` names an acquire that `start` has begun, that acquire is over
     /// when this call returns. It may have got the lock before the cancel.
     fn cancel(&self, only: Option<HoldId>);
+    /// Whether this acquire is running, and its result goes to a thread that waits for it.
+    fn blocks_a_thread(&self, hold: HoldId) -> bool;
 
     /// How long ago the server last confirmed the hold, and for how much longer the program can
     /// rely on it. `None` if the lock is not held. Does not wait.

@@ -100,9 +100,10 @@ impl Operation {
     }
 
     /// Returns the result if it is known at once. Otherwise `report` gets it on the keep-alive
-    /// thread.
+    /// thread, unless the operation is cut short through `list`.
     pub(crate) fn start(
         mut self,
+        list: &StartedOperations,
         report: impl FnOnce(Result<()>) + Send + 'static,
     ) -> Option<Result<()>> {
         while !self.awaited.is_empty() {
@@ -115,10 +116,24 @@ impl Operation {
                     Ok(()) => started.alarm.by(Some(Instant::now())),
                     Err(error) => started.abandon(error.message()),
                 }
+                list.add(&started);
                 return None;
             }
         }
         Some(self.outcome)
+    }
+
+    /// Takes the remaining steps without waiting for the server, and drops the result.
+    fn cut_short(mut self) {
+        while let Some((core, awaited)) = self.awaited.front() {
+            // A lock stays in use until its release has ended. Checks and removals leave nothing
+            // behind.
+            if let Awaited::Release(job) = awaited {
+                core.inner().machine.waive_confirmation(*job);
+                drive(core, *job, Caller::Polling);
+            }
+            self.end_step(Ok(()));
+        }
     }
 
     fn note(&mut self, outcome: Result<()>) {
@@ -140,15 +155,44 @@ impl Operation {
             _ => Progress::Ended(Ok(())),
         };
         if let Progress::Ended(outcome) = &progress {
-            self.note(outcome.clone());
-            self.awaited.pop_front();
-            if self.awaited.is_empty()
-                && let Some(next) = self.next.take()
-            {
-                *self = next(self.outcome.clone());
-            }
+            self.end_step(outcome.clone());
         }
         progress
+    }
+
+    /// Takes the result of the first of the awaited locks.
+    fn end_step(&mut self, outcome: Result<()>) {
+        self.note(outcome);
+        self.awaited.pop_front();
+        if self.awaited.is_empty()
+            && let Some(next) = self.next.take()
+        {
+            *self = next(self.outcome.clone());
+        }
+    }
+}
+
+/// The operations of one lock object that the keep-alive thread works on.
+#[derive(Default)]
+pub(crate) struct StartedOperations(Mutex<Vec<Weak<Started>>>);
+
+impl StartedOperations {
+    fn add(&self, started: &Arc<Started>) {
+        let mut all = lock(&self.0);
+        all.retain(|other| other.strong_count() > 0);
+        all.push(Arc::downgrade(started));
+    }
+
+    /// Ends all of them without waiting for the server. None reports a result after this call.
+    pub(crate) fn cut_short(&self) {
+        let all = std::mem::take(&mut *lock(&self.0));
+        for started in all.iter().filter_map(Weak::upgrade) {
+            started.alarm.end();
+            let state = lock(&started.state).take();
+            if let Some(state) = state {
+                state.operation.cut_short();
+            }
+        }
     }
 }
 
@@ -171,7 +215,9 @@ struct State {
 impl Started {
     fn end(&self, outcome: Result<()>) {
         self.alarm.end();
-        let Some(state) = lock(&self.state).take() else { return };
+        // Report under the mutex. Otherwise the result could come after `cut_short` has returned.
+        let mut unreported = lock(&self.state);
+        let Some(state) = unreported.take() else { return };
         (state.report)(outcome);
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::actions::{Caller, Progress, drive, finish, perform};
 use super::callbacks::{AcquiredCallback, Retired};
-use super::handle::Handle;
+use super::handle::{Handle, PreviousHold};
 use super::lock_core::{LockCore, Watcher};
 use super::lockable::Lockable;
 use super::operation::{Awaited, Operation};
@@ -32,7 +32,11 @@ impl LockCore {
         let login_retry = self.pool.credentials().begin();
         let random = random();
         let mut inner = self.inner();
-        let hold = self.handle.begin(wait, |hold, wait| {
+        let previous = match inner.machine.loss() {
+            Some(_) => PreviousHold::Lost,
+            None => PreviousHold::Released,
+        };
+        let hold = self.handle.begin(previous, wait, |hold, wait| {
             let mut contention = self.pool.busy_locks.contention(self.names.channel(), uptime);
             // `crowd` says that the lock was crowded a moment ago. An acquire that does not wait
             // then only asks the holder, and may give up without joining the lock channel. The
@@ -136,6 +140,11 @@ impl Lockable for LockCore {
             // One call is enough, because a cancelled acquire ends without waiting.
             drive(self, Job::Acquire(hold), Caller::Polling);
         }
+    }
+
+    fn blocks_a_thread(&self, hold: HoldId) -> bool {
+        let inner = self.inner();
+        inner.machine.is_acquiring(hold) && !self.handle.is_started()
     }
 
     fn certainty(&self) -> Option<Certainty> {

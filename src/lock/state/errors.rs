@@ -11,7 +11,9 @@ pub(crate) fn closed_error() -> Error {
 }
 
 pub(crate) fn in_use_error() -> Error {
-    Error::new(Status::Active, "this lock object is already in use; locks are not reentrant")
+    let text = "this lock object is already in use; locks are not reentrant, and an acquire that is still ending \
+                after a cancel counts too";
+    Error::new(Status::Active, text)
 }
 
 /// The error of an acquire that was cancelled.

@@ -1,5 +1,6 @@
 //! What a program sees of each call: its result, how long it takes, and what it counts and reports.
 
+mod abandon;
 mod calls;
 mod contract;
 mod interrupts;

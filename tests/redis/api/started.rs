@@ -326,7 +326,12 @@ fn a_full_queue_still_reports_a_result_and_a_loss() {
     assert!(wait_until(LONG, || late[0].is_held()));
     assert!(server.kill_client(&server.member("shard-0").unwrap()));
     assert!(wait_until(LONG, || !late[0].is_held()));
-    for _ in 0..=MAX_EVENTS {
+    // Each grant of `lock` but the last was released, and followed by a newer acquire.
+    for _ in 1..MAX_EVENTS {
+        let EventKind::Acquired(result) = next(&client).kind else { panic!() };
+        assert_eq!(status(result), Status::Cancelled);
+    }
+    for _ in 0..2 {
         assert!(matches!(next(&client).kind, EventKind::Acquired(Ok(()))));
     }
     assert!(matches!(next(&client).kind, EventKind::Lost(_)));

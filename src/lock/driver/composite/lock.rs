@@ -14,7 +14,7 @@ use crate::base::options::Wait;
 use crate::connection::Pool;
 use crate::lock::driver::alarm::Alarm;
 use crate::lock::driver::callbacks::{AcquiredCallback, Retired};
-use crate::lock::driver::handle::Handle;
+use crate::lock::driver::handle::{Handle, PreviousHold};
 use crate::lock::driver::lingering::LingeringLocks;
 use crate::lock::driver::lock_core::LockCore;
 use crate::lock::driver::lockable::Lockable;
@@ -95,7 +95,11 @@ impl Composite {
             return Err(Error::new(Status::Invalid, text));
         }
         let mut inner = lock(&self.inner);
-        let hold = self.handle.begin(wait, |_, wait| {
+        let previous = match inner.state {
+            State::Lost(_) => PreviousHold::Lost,
+            _ => PreviousHold::Released,
+        };
+        let hold = self.handle.begin(previous, wait, |_, wait| {
             if !matches!(inner.state, State::Idle | State::Lost(_)) {
                 return Err(in_use_error());
             }
@@ -274,6 +278,13 @@ impl Lockable for Composite {
         {
             self.fail(&mut inner, cancelled_error());
         }
+    }
+
+    fn blocks_a_thread(&self, hold: HoldId) -> bool {
+        let inner = lock(&self.inner);
+        matches!(inner.state, State::Acquiring(_))
+            && hold == self.handle.latest_hold()
+            && !self.handle.is_started()
     }
 
     fn certainty(&self) -> Option<Certainty> {
