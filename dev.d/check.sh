@@ -4,7 +4,23 @@
 need_for_check() {
     need g++ g++ clang clang nm binutils cmake cmake pkg-config pkg-config make make git git bundle bundler \
         go golang-go abidiff abigail-tools doxygen doxygen groff groff-base zsh zsh fish fish zip zip unzip unzip &&
-        need_redis && need_ruby && need_peers
+        need_redis && need_ruby && need_peers && need_nginx
+}
+
+NGINX_SOURCES=/usr/share/nginx/src
+
+# The package brings nginx, which contains a service. If this script installs nginx, it disables the service: the test
+# starts its own.
+need_nginx() {
+    [ ! -d "$NGINX_SOURCES" ] || return 0
+    if [ -x /usr/sbin/nginx ]; then
+        install nginx-dev
+        return
+    fi
+    install nginx-dev || return
+    as_root update-rc.d nginx disable >/dev/null 2>&1
+    as_root service nginx stop >/dev/null 2>&1
+    return 0
 }
 
 # Runs the code for other systems than Linux. Its build has a folder of its own, also for the manual pages, so that it does

@@ -63,6 +63,13 @@ lint_rubocop() {
     need rubocop rubocop && rubocop --config .config/rubocop.yml --cache false --format clang "${FILES[@]}"
 }
 
+# Makes a copy of nginx's headers, with those that only its configure writes.
+need_nginx_headers() {
+    [ ! -e "$TARGET/nginx/objs/Makefile" ] || return 0
+    need_nginx && mkdir -p "$TARGET/nginx" && cp -r "$NGINX_SOURCES/." "$TARGET/nginx" &&
+        env -C "$TARGET/nginx" ./configure --with-compat >/dev/null
+}
+
 lint_clang_tidy() {
     local file language code=0
     choose_files '\.[ch](pp)?$' || return 0
@@ -72,6 +79,10 @@ lint_clang_tidy() {
         language=(-xc -std=c11)
         [[ $file != *pp ]] || language=(-xc++ -std=c++17)
         [[ $file != examples/asio/* && $file != tests/judge/* ]] || language=(-xc++ -std=c++20)
+        if [[ $file = examples/nginx/* ]]; then
+            need_nginx_headers || return
+            language+=("-isystem$TARGET/nginx/"{objs,src/{core,event,event/modules,os/unix,http,http/modules,http/v2}})
+        fi
         # The analyzer takes the frame of a coroutine for uninitialized.
         local checks=()
         [[ $file != examples/asio/* ]] || checks=(--checks=-clang-analyzer-core.CallAndMessage)

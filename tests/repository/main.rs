@@ -13,6 +13,8 @@ mod docs;
 mod go;
 mod header;
 mod install;
+#[cfg(feature = "tls")]
+mod nginx;
 mod notices;
 mod older_library;
 #[cfg(all(feature = "command", feature = "tls"))]
