@@ -140,6 +140,19 @@ fn abandoning_an_unseen_grant_gives_its_period_back() {
 }
 
 #[test]
+fn the_removal_of_an_abandoned_period_spares_that_of_the_next_grant() {
+    for_each_kind(with_period().linger(false), |pair| {
+        pair.get_unseen_grant();
+        pair.own.abandon();
+        pair.start();
+        assert_eq!(pair.next_result(), Status::Ok);
+        pair.own.release().unwrap();
+        pair.own.await_removals().unwrap();
+        assert_eq!(status(pair.rival.acquire(Wait::For(ms(100)))), Status::Timeout);
+    });
+}
+
+#[test]
 fn abandoning_a_grant_that_the_program_knows_keeps_its_period() {
     let ways: [fn(&Pair); 3] = [
         |pair| {
