@@ -332,14 +332,14 @@ impl Lock {
         if !self.handle().generation.is_ours() {
             return;
         }
-        // Each step names the hold, because a callback may start the next acquire meanwhile.
         let hold = self.handle().latest_hold();
-        let blocks_a_thread = self.core.blocks_a_thread(hold);
-        self.core.cancel(Some(hold));
-        if blocks_a_thread {
-            return;
+        if self.core.blocks_a_thread(hold) {
+            return self.core.cancel(Some(hold));
         }
         self.operations.cut_short();
+        // From here on each step names the hold, because the callback of the cancelled acquire may
+        // start the next one meanwhile.
+        self.core.cancel(Some(hold));
         // A program that has fetched the grant, or got it otherwise, may have done its work.
         let was_grant_unseen = self.handle().drop_events(hold);
         if was_grant_unseen {
