@@ -43,6 +43,43 @@ class JobShardsTest < JobsCase
     assert_equal balance_behind_replica, seen("VersionedPlainAccount, look_up: :default")
   end
 
+  # Before Rails 7 the gem checks no copy at the primary, and so gives no warning about one.
+  def checks_copies? = application.run("ActiveRecord::VERSION::MAJOR").to_i >= 7
+
+  def test_a_copy_from_a_replica_costs_one_query_of_the_primary
+    reads = application.run("reads_of_primary { seen(ReplicatedAccount, look_up: :default) }")
+    assert_equal checks_copies? ? "1" : "0", reads
+  end
+
+  def test_a_copy_from_a_replica_keeps_the_associations_that_it_must_not_load_later
+    assert_equal checks_copies? ? "5002" : "4000", seen("StrictAccount, look_up: :two")
+  end
+
+  def test_the_warning_about_a_failed_callback_names_the_error
+    assert_equal balance_behind_replica, seen("UnluckierAccount, look_up: :two")
+    assert_equal checks_copies?, log.match?(/UnluckierAccount.find has given no fresh record.*Timeout::Error/)
+  end
+
+  def test_a_copy_that_no_plain_query_can_load_stays_with_a_warning
+    assert_equal "4000", seen("ViewedAccount, look_up: :default")
+    assert_equal checks_copies?, log.match?(/ViewedAccount.find .* no plain query can load it/)
+  end
+
+  def test_a_reload_that_finds_no_row_warns_once
+    delete = "->(&work) { Account.delete_all && work.call }"
+    %w[DeletedAccount MissingAccount].each do |model|
+      2.times { assert_equal "100", seen("#{model}, look_up: :default, around_grant: #{delete}") }
+      assert_equal 1, log.scan(/WARN.*#{model} has found no row/).size, model
+    end
+  end
+
+  def test_the_reload_calls_find_only_if_active_job_does
+    calls_find = application.run("ActiveJob::VERSION::STRING").to_f < 8.2
+    %w[FindingAccount LocatedAccount].each do |model|
+      assert_equal calls_find ? "5001" : "101", seen("#{model}, look_up: :default, job: TotalJob"), model
+    end
+  end
+
   def test_a_load_through_a_join_is_fresh
     assert_equal "5001", seen("JoinedAccount, look_up: :default")
     refute_includes log, "no fresh record"

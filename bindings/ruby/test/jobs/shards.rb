@@ -54,6 +54,23 @@ class FindingAccount < Account
   def self.find(...) = on(:two) { super }
 end
 
+# Such a model that the application's own locator looks up.
+class LocatedAccount < FindingAccount
+  GlobalID::Locator.use("located", GlobalID::Locator::BaseLocator.new)
+
+  def to_global_id(*) = super(app: "located")
+end
+
+# A model whose row a test deletes.
+class DeletedAccount < Account; end
+
+# The same, with a locator that returns nil for a missing row.
+class MissingAccount < Account
+  GlobalID::Locator.use("missing") { |id| find_by(id: id.model_id) }
+
+  def to_global_id(*) = super(app: "missing")
+end
+
 # A model whose +find+ queries shard two once, and answers from a cache after that.
 class CachingAccount < Account
   def self.find(...) = (@find ||= on(:two) { super })
@@ -99,6 +116,9 @@ class UnluckyAccount < Account
   def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { super }
 end
 
+# The same, for the test of the warning, which comes only once for each model.
+class UnluckierAccount < UnluckyAccount; end
+
 # Such a model with optimistic locking. The balance serves as the version.
 class VersionedAccount < ReplicatedAccount
   self.locking_column = :balance
@@ -113,6 +133,24 @@ end
 class VersionedPlainAccount < DemandingAccount
   self.locking_column = :balance
   attribute :fee, :integer, default: 0
+end
+
+# A model whose +find+ reads the replica of a view, in which two rows have the same id.
+class ViewedAccount < Account
+  self.table_name = "account_views"
+  self.primary_key = "id"
+
+  def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { super }
+end
+
+# A model whose +find+ reads the replica, and preloads an association that must not be loaded later.
+class StrictAccount < Account
+  self.strict_loading_by_default = true
+  has_many :slugs, foreign_key: :account_id
+
+  def self.find(id) = ActiveRecord::Base.connected_to(role: :reading, shard: :two) { preload(:slugs).find(id) }
+
+  def total = balance + association(:slugs).target.size
 end
 
 # A model whose +find+ also loads another account, from another shard's replica.
@@ -167,9 +205,14 @@ class ScopedAccount < Account
   default_scope(-> { raise "no tenant" }, **(ActiveRecord::VERSION::MAJOR < 7 ? {} : { all_queries: true }))
 end
 
-%i[default two].each { |shard| on(shard) { Account.connection.create_table(:accounts) { _1.integer(:balance) } } }
-on(:two) { Account.create!(id: 1, balance: 4000) && Account.connection.execute("VACUUM INTO 'copy.sqlite3'") }
+%i[default two].each do |shard|
+  on(shard) do
+    Account.connection.create_table(:accounts) { _1.integer(:balance) }
+    Account.connection.execute("CREATE VIEW account_views AS SELECT * FROM accounts UNION ALL SELECT * FROM accounts")
+  end
+end
 on(:two) { Slug.connection.create_table(:slugs) { _1.integer(:account_id) } && Slug.create!(account_id: 1) }
+on(:two) { Account.create!(id: 1, balance: 4000) && Account.connection.execute("VACUUM INTO 'copy.sqlite3'") }
 
 # Returns the balance of the account that the key's proc has memoized. That proc also plays the previous holder of the
 # lock: it adds 1 to both accounts between Active Job's look-up and the grant.
@@ -187,6 +230,11 @@ class ReadingJob < ActiveJob::Base
   private
 
   def deserialize_arguments(serialized) = on(*look_up) { super }
+end
+
+# A job that also accepts a new object as its argument, such as a locator returns.
+class TotalJob < ReadingJob
+  def perform(account) = account.total
 end
 
 # A job with a second limit, which turns the reload of the arguments off.
@@ -208,6 +256,16 @@ def seen(model, look_up:, around_grant: nil, job: ReadingJob)
   job.look_up = look_up
   job.around_grant = around_grant
   ActiveJob::Base.execute(job.new(model.unscoped { model.instantiate("id" => 1, "balance" => 0) }).serialize)
+end
+
+# Yields, and returns how many queries have read accounts in the role for writing.
+def reads_of_primary(&)
+  reads = 0
+  count = lambda do |*, payload|
+    reads += 1 if payload[:sql].match?(/\ASELECT .* FROM "accounts"/) && Account.current_role == :writing
+  end
+  ActiveSupport::Notifications.subscribed(count, "sql.active_record", &)
+  reads
 end
 
 serve

@@ -12,16 +12,15 @@ module Portalock
       @queried = queried
     end
 
-    # Loads the copy's row with a plain query. If that row is the same, the new record gets all of the copy's
+    # Makes a plain record of this row. If the copy has the same row, the new record gets all of the copy's
     # attributes. Otherwise it gets only the further columns, because an assigned value may come from the old row.
-    # @return [Object, nil] nil if a callback of the model fails. It may need what only +find+ selects or sets up
-    def refreshed
-      fresh = @record.class.unscoped { @record.send(:_find_record, nil) }
+    # @param row [Hash] the result of {#only_row}
+    # @raise [StandardError] a callback of the model fails. It may need what only +find+ selects or sets up
+    def refreshed(row)
+      fresh = @record.class.unscoped { instantiate(row) }
       own = fresh.instance_variable_get(:@attributes)
       kept(own, fresh.class.column_names).each { |name| own[name] = @attributes[name] }
       fresh
-    rescue StandardError
-      nil
     end
 
     # Gives the copy the columns that differ in this row. What its callbacks have computed stays as it is.
@@ -46,6 +45,14 @@ module Portalock
     end
 
     private
+
+    # Preloads what Rails's own +reload+ does, because a record with +strict_loading+ could not load that later.
+    def instantiate(row)
+      fresh = @record.class.instantiate(row)
+      associations = @record.send(:strict_loaded_associations)
+      ::ActiveRecord::Associations::Preloader.new(records: [fresh], associations:).call
+      fresh
+    end
 
     def rows_where(key)
       model = @record.class

@@ -11,7 +11,9 @@ module Portalock
   class RecordLookUp
     MAYBE_STALE = "%s.find has given no fresh record, and %s. So a job's argument may " \
                   "be stale after the grant. Load it again in perform"
-    private_constant :MAYBE_STALE
+    NO_ROW = "the reload of a job's %s has found no row, so the job runs with the copy from before the grant. Unless " \
+             "the record was deleted, updates can be lost: set reload: false, and load it again in perform"
+    private_constant :MAYBE_STALE, :NO_ROW
 
     # @return [Hash] the changes that the record's own callbacks have made at the look-up, such as defaults
     attr_reader :changes
@@ -30,19 +32,24 @@ module Portalock
     def repeat
       @shard.visit { look_up(::GlobalID.parse(@id)) } || @record
     rescue ::ActiveRecord::RecordNotFound
-      @record # The record is deleted. The job runs with its earlier copy, as it would without a limit.
+      warn_of_no_row
+      @record
     end
 
     private
 
+    # The job runs with its earlier copy, as it would without a limit. That is harmless if the record is deleted. But
+    # the application may have switched its database in a way that the reload cannot see, such as PostgreSQL's schemas.
+    def warn_of_no_row = Log.once([@record.class.name, :no_row], format(NO_ROW, @record.class))
+
     # Uses the application's own locator or +find+ if there is one, because that may choose a shard or preload
     # associations. A plain reload would do neither.
     def look_up(id)
-      return ::GlobalID::Locator.locate(id) if own_locator?(id)
+      return ask_locator(id) if own_locator?(id)
       # Before Rails 7, +reload+ is unscoped, and calls the model's +find+, so a plain reload is enough.
       return @record.reload unless @record.respond_to?(:_find_record, true)
 
-      own_find?(id.model_class) ? find_again(id) : reload_unscoped
+      calls_find? && own_find?(id.model_class) ? find_again(id) : reload_unscoped
     end
 
     def own_locator?(id)
@@ -50,6 +57,16 @@ module Portalock
       locator = registry.send(:locator_for, id) if registry.respond_to?(:locator_for, true)
       !locator.instance_of?(registry::UnscopedLocator)
     end
+
+    def ask_locator(id)
+      registry = ::GlobalID::Locator
+      found = calls_find? ? registry.locate(id) : registry.locate_many([id], ignore_missing: true).first
+      found or raise ::ActiveRecord::RecordNotFound
+    end
+
+    # From Rails 8.2 on, Active Job calls a locator's +locate_many+, which uses +where+. A model's +find+ may give
+    # another row, for example by a slug. The same change of Rails has added this error.
+    def calls_find? = !defined?(::ActiveJob::DeserializationError::RecordNotFound)
 
     def own_find?(model) = model.method(:find).owner != ::ActiveRecord::Base.method(:find).owner
 
@@ -77,11 +94,13 @@ module Portalock
       row = doubtful.only_row
       return keep(copy, "no plain query can load it") unless row
 
-      fresh = doubtful.refreshed
-      return reload_with { fresh } if fresh
-
-      doubtful.take_columns(row)
-      keep(copy, "a callback fails after a plain query")
+      begin
+        fresh = doubtful.refreshed(row)
+      rescue StandardError => e
+        doubtful.take_columns(row)
+        return keep(copy, "a plain load of its row fails (#{e.class}: #{e.message})")
+      end
+      reload_with { fresh }
     end
 
     def keep(copy, why)
