@@ -169,7 +169,8 @@ test_packages() {
     in_system bullseye-amd64 oldest
     prepare "Debian 13, which has Ruby 3.3, Rails 7.2, Sidekiq 7 and log/slog" need_system trixie-amd64 \
         gcc libc6-dev pkg-config golang-go musl-tools ruby ruby-bundler ruby-ffi redis-server \
-        ruby-minitest ruby-activejob ruby-activerecord ruby-railties ruby-redis ruby-sidekiq ruby-sqlite3
+        ruby-minitest ruby-activejob ruby-activerecord ruby-railties ruby-redis ruby-sidekiq ruby-sqlite3 \
+        ruby-delayed-job-active-record
     in_system trixie-amd64 gem
     in_system trixie-amd64 jobs
     in_system trixie-amd64 go

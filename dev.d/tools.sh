@@ -173,8 +173,8 @@ need_ruby() {
     for library in ffi minitest rack; do
         ruby -e 'require ARGV[0]' "$library" 2>/dev/null || missing+=("ruby-$library")
     done
-    for library in activejob activerecord railties redis sidekiq sqlite3; do
-        ruby -e 'gem ARGV[0]' "$library" 2>/dev/null || missing+=("ruby-$library")
+    for library in activejob activerecord delayed_job_active_record railties redis sidekiq sqlite3; do
+        ruby -e 'gem ARGV[0]' "$library" 2>/dev/null || missing+=("ruby-${library//_/-}")
     done
     [ ${#missing[@]} = 0 ] || install "${missing[@]}"
 }

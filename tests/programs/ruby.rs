@@ -194,6 +194,11 @@ fn a_job_gets_the_row_that_was_looked_up() {
 }
 
 #[test]
+fn limits_hold_on_a_queue_that_cannot_park_jobs() {
+    passes("test_job_queues.rb");
+}
+
+#[test]
 fn limits_of_jobs_are_checked_and_work_in_the_tests_of_an_application() {
     passes("test_job_limits.rb");
 }

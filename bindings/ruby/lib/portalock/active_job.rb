@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "active_support"
+require_relative "jobs/delivered_data"
 require_relative "jobs/job_records"
 require_relative "jobs/job_run"
 require_relative "sidekiq" if defined?(Sidekiq::Worker)
@@ -31,6 +32,23 @@ module Portalock
         # Prepending makes this the outermost callback, so the others do not run for a job that is put off or discarded.
         around_perform :perform_within_portalock_limit, prepend: true
       end
+
+      # Lets a job with limits remember the data that its queue has delivered.
+      # @api private
+      def deserialize(job_data)
+        delivered = DeliveredData.copy(job_data, self)
+        job = super
+        is_limited = job.is_a?(ActiveJobLimit) && job.portalock_job_limits.any?
+        job.instance_variable_set(:@portalock_delivered, delivered) if is_limited
+        job
+      end
+    end
+
+    # Extends a job that is put off. A method of its class would come after the application's own +serialize+, which
+    # might then encrypt the delivered data a second time.
+    # @api private
+    module AsDelivered
+      def serialize = @portalock_execution&.data_to_return || super
     end
 
     # @return [Lock, JobLocks, nil] the lock that the job holds for its limit while it runs; with several locks, one
@@ -58,7 +76,7 @@ module Portalock
     end
 
     def perform_within_portalock_limit(&work)
-      @portalock_execution = ActiveJobExecution.new(self)
+      @portalock_execution = ActiveJobExecution.new(self, @portalock_delivered)
       places = JobLimit.places(portalock_job_limits, self, arguments)
       JobRun.new(@portalock_execution, places).run do |lock|
         @portalock = lock
@@ -75,8 +93,11 @@ module Portalock
   class ActiveJobExecution
     include Opaque
 
-    def initialize(job)
+    # @param delivered [DeliveredData, nil] nil if no queue has delivered the job
+    def initialize(job, delivered)
       @job = job
+      @delivered = delivered
+      @returning = false
       # On Sidekiq, the job is put off as the Sidekiq job that wraps it. Enqueuing it anew through Active Job would
       # reset Sidekiq's count of retries.
       @sidekiq = SidekiqExecution.wrapping(job.job_id) if defined?(SidekiqExecution)
@@ -123,6 +144,7 @@ module Portalock
     # with its old position it would be chosen next again, and starve the other jobs. Only a job that resumes through
     # ActiveJob::Continuation keeps its position under the lock too.
     def retrying(error, options)
+      @returning = false # The delivered data lacks the count of this error.
       @interrupted = defined?(::ActiveJob::Continuation) && error.is_a?(::ActiveJob::Continuation::Interrupt)
       return if @under_lock && !@interrupted && !resumes_with?(options)
 
@@ -130,6 +152,9 @@ module Portalock
     end
 
     def put_off(seconds) = @sidekiq ? @sidekiq.put_off(seconds) : enqueue(seconds)
+
+    # @return [Hash, nil] what the queue has to store, if the job is put off and goes back as it was delivered
+    def data_to_return = (@delivered.renewed(@job.scheduled_at) if @returning)
 
     def exit_unfinished = @sidekiq&.exit_unfinished
 
@@ -149,11 +174,17 @@ module Portalock
     def adapter?(name) = "ActiveJob::QueueAdapters::#{name}Adapter".eql?(@job.queue_adapter.class.name)
 
     # Active Job has counted this execution already. The job has not run, so it is enqueued with the earlier count.
+    #
+    # After a success +@returning+ stays set, because Rails may serialize the job only at the commit of a transaction.
+    # After a failure the job runs in this thread, and is then serialized as any other.
     def enqueue(seconds)
       @job.executions -= 1
-      @job.enqueue(wait: seconds)
+      @returning = !@delivered.nil?
+      @job.extend(ActiveJobLimit::AsDelivered) if @returning
+      enqueued = @job.enqueue(wait: seconds)
     ensure
       @job.executions += 1
+      @returning = false unless enqueued
     end
   end
 end

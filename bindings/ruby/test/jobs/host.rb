@@ -1,27 +1,16 @@
 # frozen_string_literal: true
 
-# The common part of the Rails applications that case.rb starts. Each application runs the lines of its input as code,
-# and prints the results. Its Sidekiq workers are forks of it, because starting Rails takes seconds.
+# The common part of the Rails applications that use Sidekiq.
 
 require "logger"
 require "rails"
 require "active_job/railtie"
 require "sidekiq/cli"
 require "sidekiq/api"
-require "portalock"
+require_relative "base"
 
-# The application. Its files are in the working folder.
-class Application < Rails::Application
-  config.root = Dir.pwd
-  config.eager_load = false
-  config.cache_classes = true
-  config.logger = Logger.new("rails.log")
-  config.log_level = :info
-  config.active_job.queue_adapter = :sidekiq
-end
+Application.config.active_job.queue_adapter = :sidekiq
 Application.initialize!
-
-def note(*words) = File.write("journal", "#{words.join(" ")}\n", mode: "a")
 
 # Sidekiq has iterable jobs from 7.3 on. For earlier versions, this imitates how it pushes an interrupted job again.
 unless defined?(Sidekiq::Job::InterruptHandler)
@@ -47,23 +36,11 @@ Sidekiq::Scheduled::Poller.define_method(:initial_wait) { nil }
   .then { |options| options[:poll_interval_average] = 0.1 }
 
 def worker(queue, env)
-  parent = Process.pid
-  # A connection to SQLite must not cross a fork.
-  ActiveRecord::Base.connection_pool.disconnect! if defined?(ActiveRecord)
-  pid = fork do
-    [$stdout, $stderr].each { |stream| stream.reopen("workers.log", "a") }
-    Thread.new { Process.ppid == parent ? sleep(0.2) : exit! while parent }
-    ENV.update(env)
+  fork_worker(env) do
     prepare_worker(env)
     # -t gives the worker 3 s to shut down. With less, a thread could still be waiting for a job when the worker exits,
     #   and would take one from the queue.
     words = ["-r", File.expand_path(__FILE__), "-q", queue, "-c", ENV.fetch("THREADS", "5"), "-t", "3"]
     Sidekiq::CLI.instance.tap { |cli| cli.parse(words) }.run
   end
-  Process.detach(pid).pid
-end
-
-def serve
-  $stdout.sync = true
-  $stdin.each_line { |code| puts "=> #{eval(code)}" } # rubocop:disable Security/Eval
 end

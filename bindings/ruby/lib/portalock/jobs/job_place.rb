@@ -72,6 +72,9 @@ module Portalock
       []
     end
 
+    # @return [Array<Holder>] like {#holders}, but empty if the limit has no period, which saves the question
+    def period_holders(client) = period.positive? ? holders(client) : []
+
     # Like {#holders}, but gives a job that has just ended time to finish its release. Such a job still looks like a
     # running one until the server has stored its period. So if the limit has a period, this asks up to 25 more times,
     # until no holder is left or one is marked +period_only+: a period without a running job.

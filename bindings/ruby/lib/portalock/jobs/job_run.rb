@@ -5,6 +5,7 @@ require_relative "job_locks"
 require_relative "job_tests"
 require_relative "kept_period"
 require_relative "overrun"
+require_relative "period_wait"
 
 module Portalock
   # One execution of a job with limits. The job either gets a place under each limit and runs, or is *put off* (parked
@@ -181,8 +182,9 @@ module Portalock
       return give_way(place, error) if conflict.is_a?(KeptConflict)
       return await_server(place, error) unless error.is_a?(Busy)
       return false if place.waits? && place != @first
+      return settled_by_holders?(place, error) if place.discards? || @tested
 
-      place.discards? || @tested ? settled_by_holders?(place, error) : put_off(place, error)
+      put_off(place, error) { place.period_holders(client) }
     end
 
     def await_server(place, error) = @job.awaited? ? raise(error) : put_off(place, error)
@@ -202,7 +204,7 @@ module Portalock
       return skip_period(place) if @tested && holders.any?(&:period_only)
       return judge_again(place, error) if unclear?(place, holders)
 
-      surplus?(place, holders) ? discard(error) : put_off(place, error)
+      surplus?(place, holders) ? discard(error) : put_off(place, error) { holders }
     end
 
     def unclear?(place, holders) = place.once_per_period? && !@job.started_before? && holders.size < place.to
@@ -229,10 +231,12 @@ module Portalock
       false
     end
 
-    def put_off(place, error, parks: true)
+    # The block gives the place's holders, if the job has to wait for their periods. That can cost a question to the
+    # server, so the block runs only for a job that is not parked.
+    def put_off(place, error, parks: true, &holders)
       log_put_off(error)
       seconds = place.limit.delay * rand(1..1.25)
-      if (parks && @job.parking&.park(place, error)) || enqueue(seconds)
+      if (parks && @job.parking&.park(place, error)) || enqueue(place, seconds, &holders)
         @job.exit_unfinished
         return true
       end
@@ -249,9 +253,13 @@ module Portalock
     end
 
     # Returns whether the job is enqueued again. Queue adapters that cannot schedule a job for later raise
-    # NotImplementedError, which is not a StandardError.
-    def enqueue(seconds)
-      !@job.at_once? && @job.put_off(seconds)
+    # NotImplementedError, which is not a StandardError. Tests wait for no period.
+    def enqueue(place, delay, &holders)
+      return false if @job.at_once?
+
+      periods = PeriodWait.new(place, holders && !@tested ? holders.call : [])
+      periods.warn_if_own(@job)
+      @job.put_off([delay, periods.seconds].max)
     rescue StandardError, NotImplementedError => e
       Log.write(:warn, "the job cannot be enqueued again, and waits in its thread: #{e.class}: #{e.message}", :kept)
       false
