@@ -115,6 +115,12 @@ class JobQueuesTest < JobsCase
     assert_equal(["1 acme", "2 acme"], starts(1).map { |start| start[/\d \w+/] })
   end
 
+  def test_an_error_after_a_postponement_counts_as_an_attempt
+    push("FailingJob", "a", 1)
+    deliver_in_vain("a")
+    assert_equal "[0, 1]", stored("a", "map { _1.payload_object.job_data['exception_executions'].values.sum }")
+  end
+
   def test_a_killed_worker_frees_its_place_and_its_job_runs_again
     %w[a b].each { |queue| worker(queue) }
     push("SingleJob", "a", 1)

@@ -44,11 +44,11 @@ module Portalock
       end
     end
 
-    # Extends a job that is put off. A method of its class would come after the application's own +serialize+, which
-    # might then encrypt the delivered data a second time.
+    # Extends the object of a job that is put off, and so bypasses the application's own +serialize+, even a prepended
+    # one. That method would overwrite the delivered tenant, or encrypt the delivered arguments a second time.
     # @api private
     module AsDelivered
-      def serialize = @portalock_execution&.data_to_return || super
+      def serialize = @portalock_execution.data_to_return || super
     end
 
     # @return [Lock, JobLocks, nil] the lock that the job holds for its limit while it runs; with several locks, one

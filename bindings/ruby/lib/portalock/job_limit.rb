@@ -54,8 +54,8 @@ module Portalock
     # @param on_overrun [Symbol] for a job that exceeds +hold_at_most+: +:retry+ it after its end, +:accept+ it as done
     #   if it finishes, or +:interrupt+ it with {Overrun} and retry it
     # @param delay [Numeric] after how many seconds a job that is enqueued again is due. Up to 25 % are added at random.
-    #   On Sidekiq, a job normally waits only until a place is free for it, whatever the delay. Elsewhere, a
-    #   job that periods of +hold_at_least+ keep out waits until the first of them ends, for up to a minute
+    #   On Sidekiq, a job normally waits only until a place is free for it, whatever the delay. Elsewhere, a job that
+    #   periods of +hold_at_least+ keep out waits until the first of them ends, for up to a minute
     # @param reload [Boolean] false not to reload the records among an Active Job's arguments once the job has its
     #   place. One limit with false turns the reload off, whatever the job's other limits say
     # @param options [Hash] those of {Client#lock}, except +take+, +resizable+ and +hold+. +shared+ needs a limit of 1.

@@ -120,6 +120,14 @@ class TransactionJob < TenantJob
   around_perform(prepend: true) { |_job, work| ActiveRecord::Base.transaction(&work) }
 end
 
+# Fails after it has been put off, so Active Job retries it as well.
+class FailingJob < SingleJob
+  around_perform(prepend: true) do |_job, work|
+    work.call
+    raise Failure
+  end
+end
+
 # Cannot be enqueued again before it has run, and so waits in its worker.
 class StayingJob < SingleJob
   before_enqueue do
