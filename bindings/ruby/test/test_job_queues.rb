@@ -75,6 +75,7 @@ class JobQueuesTest < JobsCase
   end
 
   def deliver_in_vain(queue)
+    open_all # A job that runs by mistake must not block the application.
     JSON.parse(client.lock("single()") { application.run("before_and_after_delivery(#{own(queue).inspect})") })
   end
 
@@ -91,6 +92,7 @@ class JobQueuesTest < JobsCase
   end
 
   def test_a_job_that_no_queue_has_delivered_is_serialized_by_its_class
+    open_all
     job = "TenantJob.new('Job-1').tap { _1.queue_name = #{own("a").inspect} }"
     client.lock("single()") { application.run("Current.set(tenant: 'caller') { #{job}.perform_now }") }
     worker("a")
@@ -157,6 +159,12 @@ class JobQueuesTest < JobsCase
     assert_equal 2, starts(1).size
   end
 
+  # Delivers a job with this test's limit, and returns when it is due again.
+  def due_time(**limit)
+    open_all
+    application.run("due_time(#{name.inspect}, **#{limit})").to_f
+  end
+
   # Begins a period in a free place of this test's limit.
   def begin_period(seconds, to: 1)
     lock = client.lock(Portalock::Maker.place("#{name}()", to), hold_at_least: seconds, linger: false)
@@ -166,7 +174,7 @@ class JobQueuesTest < JobsCase
   # Returns for how many seconds a job with this limit is put off, as a range that allows for a slow machine.
   def postponement(**limit)
     before = Time.now.to_f
-    due = application.run("due_time(#{name.inspect}, **#{limit})").to_f
+    due = due_time(**limit)
     (due - Time.now.to_f)..(due - before)
   end
 
@@ -175,7 +183,7 @@ class JobQueuesTest < JobsCase
     begin_period(3600, to: 2)
     earliest = Time.now.to_f + 55
     begin_period(55, to: 2)
-    due = application.run("due_time(#{name.inspect}, to: 2, hold_at_least: 55, delay: 0.1)").to_f
+    due = due_time(to: 2, hold_at_least: 55, delay: 0.1)
     assert_includes (earliest - 0.01)..(Time.now.to_f + 55), due
     refute_includes log, "own period"
   end
