@@ -1,7 +1,6 @@
 # frozen_string_literal: true
 
 require "json"
-require "time"
 require_relative "jobs/case"
 
 # Limits on a queue that cannot park jobs, with real workers of Delayed Job.
@@ -52,26 +51,31 @@ class JobQueuesTest < JobsCase
 
   def test_a_postponed_job_keeps_its_tenant_and_its_locale
     worker("a")
-    %w[TenantJob DeletingJob TransactionJob].each_with_index do |job, id|
+    %w[TenantJob DeletingJob TransactionJob NestingJob DemandingJob].each_with_index do |job, id|
       run_after_postponements(job, id)
       assert_equal ["1 acme de"], starts(id), job
     end
   end
 
-  def test_a_postponed_job_differs_only_in_its_times
+  def test_a_postponed_job_with_a_tenant_differs_only_in_its_times
     %w[TenantJob DeletingJob EncryptedJob].each do |job|
       push(job, job, 1)
       before, after = deliver_in_vain(job)
       assert_equal before.except(*TIMES), after.except(*TIMES), job
       assert_equal before.keys, after.keys, job
-      first_enqueued = Time.iso8601(before["enqueued_at"])
-      after.slice(*TIMES).each { |key, time| assert_operator Time.iso8601(time), :>, first_enqueued, key }
     end
   end
 
-  def test_a_time_in_the_form_of_the_application_stays
+  def test_a_postponed_job_without_a_tenant_stores_what_its_callbacks_and_its_serialize_renew
+    push("RenewedJob", "a", 1)
+    before, after = deliver_in_vain("a")
+    changed = before.keys.reject { |key| before[key] == after[key] }
+    assert_equal %w[priority token expires], changed - TIMES
+  end
+
+  def test_a_postponed_job_gets_its_new_time_in_the_form_of_the_application
     push("TimedJob", "a", 1)
-    assert_equal([7.5, 7.5], deliver_in_vain("a").map { |data| data["enqueued_at"] })
+    assert_equal([7.5, 8.5], deliver_in_vain("a").map { |data| data["enqueued_at"] })
   end
 
   def deliver_in_vain(queue)
@@ -87,7 +91,7 @@ class JobQueuesTest < JobsCase
       run_after_postponements(job, id, "top-secret", queue:) do
         refute_includes stored(queue, "pluck(:handler)"), "top-secret", wrapped
       end
-      assert_match(/\A1 nobody \w+ top-secret\z/, starts(id).join("\n"))
+      assert_match(/\A1 \w+ \w+ top-secret\z/, starts(id).join("\n"))
     end
   end
 
@@ -192,6 +196,12 @@ class JobQueuesTest < JobsCase
     begin_period(3600)
     assert_includes postponement(hold_at_least: 3600), 60
     assert_operator postponement(hold_at_least: 3600, delay: 600).end, :>=, 600
+  end
+
+  def test_a_job_does_not_wait_for_the_period_of_a_live_holder_which_may_give_it_back
+    client.lock("#{name}()", hold_at_least: 3600) do
+      assert_operator postponement(hold_at_least: 3600, delay: 1).begin, :<=, 1.25
+    end
   end
 
   def test_a_job_waits_for_no_period_if_another_place_can_become_free_at_any_moment

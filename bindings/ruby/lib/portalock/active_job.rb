@@ -44,11 +44,11 @@ module Portalock
       end
     end
 
-    # Extends the object of a job that is put off, and so bypasses the application's own +serialize+, even a prepended
-    # one. That method would overwrite the delivered tenant, or encrypt the delivered arguments a second time.
+    # Extends the object of a job that is put off, and so wraps the application's own +serialize+, even a prepended one.
+    # From inside that method, the delivered tenant would be overwritten, or the arguments encrypted a second time.
     # @api private
     module AsDelivered
-      def serialize = @portalock_execution.data_to_return || super
+      def serialize = @portalock_execution.data_to_store { super }
     end
 
     # @return [Lock, JobLocks, nil] the lock that the job holds for its limit while it runs; with several locks, one
@@ -153,8 +153,8 @@ module Portalock
 
     def put_off(seconds) = @sidekiq ? @sidekiq.put_off(seconds) : enqueue(seconds)
 
-    # @return [Hash, nil] what the queue has to store, if the job is put off and goes back as it was delivered
-    def data_to_return = (@delivered.renewed(@job.scheduled_at) if @returning)
+    # @yieldreturn [Hash] the result of the job's own +serialize+
+    def data_to_store(&serialize) = @returning ? @delivered.to_store(@job, &serialize) : yield
 
     def exit_unfinished = @sidekiq&.exit_unfinished
 

@@ -93,7 +93,7 @@ module Encryption
 end
 
 # Decrypts its data in place.
-class EncryptedJob < SingleJob
+class EncryptedJob < TenantJob
   prepend Encryption
 
   def deserialize(job_data) = super(job_data.replace(Encryption.decrypt(job_data)))
@@ -104,11 +104,33 @@ class WrappedJob < SingleJob
   include Encryption
 end
 
-# Stores its times as numbers.
-class TimedJob < SingleJob
-  def serialize = super.merge("enqueued_at" => 7.5)
+# Stores its time as a number, which is higher in the worker.
+class TimedJob < TenantJob
+  def serialize = super.merge("enqueued_at" => Current.tenant ? 7.5 : 8.5)
 
   def deserialize(job_data) = super(job_data.merge("enqueued_at" => Time.at(job_data["enqueued_at"]).iso8601))
+end
+
+# Stores its tenant beside a value that differs each time.
+class NestingJob < TenantJob
+  def serialize = super.except("tenant").merge("trace" => { tenant: Current.tenant, id: SecureRandom.hex })
+
+  def deserialize(job_data) = super(job_data.merge(job_data["trace"].stringify_keys))
+end
+
+# Cannot be serialized without a tenant.
+class DemandingJob < TenantJob
+  def serialize = super.merge("tenant" => Current.tenant.downcase)
+end
+
+# Relies on being serialized at each enqueue. Its "expires" imitates a clock that has moved on in the worker.
+class RenewedJob < SingleJob
+  before_enqueue do
+    @token = SecureRandom.hex
+    self.priority = priority.to_i + 1
+  end
+
+  def serialize = super.merge("token" => @token, "expires" => Time.now.to_i + (Current.tenant ? 100 : 200))
 end
 
 # Meets its limit inside a transaction. From Rails 7.2 on, it is then enqueued only at the commit.

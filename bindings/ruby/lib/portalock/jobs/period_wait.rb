@@ -16,10 +16,10 @@ module Portalock
       @holders = holders
     end
 
-    # @return [Numeric] the seconds until the earliest period ends; 0 if some place has no period, and can therefore
-    #   become free at any moment
+    # @return [Numeric] the seconds until the earliest period ends; 0 if some place can become free at any moment. That
+    #   includes the place of a live job, which gives its period back if another of its limits keeps it out
     def seconds
-      ends = @holders.filter_map(&:period_ends)
+      ends = @holders.select(&:period_only).filter_map(&:period_ends)
       return 0 if @holders.size < @place.to || ends.size < @holders.size
 
       (ends.min - Time.now).clamp(0, LONGEST)
