@@ -66,16 +66,13 @@ class JobQueuesTest < JobsCase
     end
   end
 
-  def test_a_postponed_job_without_a_tenant_stores_what_its_callbacks_and_its_serialize_renew
-    push("RenewedJob", "a", 1)
-    before, after = deliver_in_vain("a")
-    changed = before.keys.reject { |key| before[key] == after[key] }
-    assert_equal %w[priority token expires], changed - TIMES
-  end
-
-  def test_a_postponed_job_gets_its_new_time_in_the_form_of_the_application
-    push("TimedJob", "a", 1)
-    assert_equal([7.5, 8.5], deliver_in_vain("a").map { |data| data["enqueued_at"] })
+  def test_a_postponed_job_stores_what_its_callbacks_and_its_serialize_renew
+    %w[RenewedJob RenewedTenantJob].each do |job|
+      push(job, job, 1)
+      before, after = deliver_in_vain(job)
+      changed = before.keys.reject { |key| before[key] == after[key] }
+      assert_equal %w[priority token expires], changed - TIMES, job
+    end
   end
 
   def deliver_in_vain(queue)

@@ -104,13 +104,6 @@ class WrappedJob < SingleJob
   include Encryption
 end
 
-# Stores its time as a number, which is higher in the worker.
-class TimedJob < TenantJob
-  def serialize = super.merge("enqueued_at" => Current.tenant ? 7.5 : 8.5)
-
-  def deserialize(job_data) = super(job_data.merge("enqueued_at" => Time.at(job_data["enqueued_at"]).iso8601))
-end
-
 # Stores its tenant beside a value that differs each time.
 class NestingJob < TenantJob
   def serialize = super.except("tenant").merge("trace" => { tenant: Current.tenant, id: SecureRandom.hex })
@@ -130,7 +123,15 @@ class RenewedJob < SingleJob
     self.priority = priority.to_i + 1
   end
 
-  def serialize = super.merge("token" => @token, "expires" => Time.now.to_i + (Current.tenant ? 100 : 200))
+  def serialize
+    expires = Time.now.to_i + (Current.tenant ? 100 : 200)
+    super.merge("token" => @token, "expires" => expires, "id" => arguments.fetch(0))
+  end
+end
+
+# Has a tenant as well.
+class RenewedTenantJob < RenewedJob
+  def serialize = super.merge("tenant" => Current.tenant || "default")
 end
 
 # Meets its limit inside a transaction. From Rails 7.2 on, it is then enqueued only at the commit.

@@ -7,19 +7,18 @@ module Portalock
   # The data of a job of Active Job, as its queue has delivered it.
   #
   # A job's *context* is what its +serialize+ takes from the thread and not from the job, such as the current tenant. A
-  # job that is enqueued again before its callbacks have run lacks its context, so it has to go back as it was
-  # delivered. Any other job is serialized anew, because it may rely on that: to store what an enqueue callback has
-  # set, for example, or to renew a signature. The two forms are never mixed, since one value may describe another.
+  # job that is enqueued again before its callbacks have run lacks its context, so it gets the delivered one. It is
+  # still serialized anew, because it may rely on that: to store what an enqueue callback has set, for example.
   # @api private
   class DeliveredData
     include Opaque
 
-    TIMES = %w[enqueued_at scheduled_at].freeze
-    KEYS_OF_RAILS = (TIMES + %w[job_class job_id provider_job_id queue_name priority arguments executions
-                                exception_executions locale timezone]).freeze
+    KEYS_OF_QUEUE = %w[enqueued_at scheduled_at provider_job_id].freeze
+    KEYS_OF_JOB = %w[job_class job_id queue_name priority arguments executions exception_executions locale
+                     timezone].freeze
     # A number of seconds or milliseconds since 1970, or a text that begins with a date.
     CLOCK_READING = /\A(\d{10}|\d{4}-\d\d-\d\d)/
-    private_constant :TIMES, :KEYS_OF_RAILS, :CLOCK_READING
+    private_constant :KEYS_OF_QUEUE, :KEYS_OF_JOB, :CLOCK_READING
 
     # Has to run before the job's own +deserialize+, which may decrypt the data in place, or delete a key.
     # @param base [Class] the class whose +deserialize+ has got the data
@@ -39,8 +38,7 @@ module Portalock
     # @yieldreturn [Hash] the result of the job's own +serialize+
     # @return [Hash] the data that the queue has to store
     def to_store(job, &serialize)
-      fresh = ::I18n.with_locale(job.locale, &serialize)
-      loses_context?(fresh, job.class) ? Delivery.copy(@data).merge(fresh.slice(*TIMES)) : fresh
+      ::I18n.with_locale(job.locale) { with_context(serialize.call, job) }
     rescue StandardError
       # A +serialize+ that needs a tenant fails without one.
       Delivery.copy(@data)
@@ -48,16 +46,36 @@ module Portalock
 
     private
 
-    # A changed value comes from the context if a new job, which shares nothing else with this one, gets it too.
-    def loses_context?(fresh, job_class)
-      before, after = [@data, fresh].map { |data| values_of(data.except(*KEYS_OF_RAILS)) }
-      changed = (before.keys | after.keys).reject do |path|
-        before[path] == after[path] || CLOCK_READING.match?(after[path])
-      end
-      return false if changed.empty?
+    def with_context(fresh, job)
+      changes = changes_in(fresh)
+      context = context_among(changes, job)
+      return fresh if context.empty?
 
-      of_new_job = values_of(job_class.new.serialize)
-      changed.any? { |path| of_new_job[path] == after[path] }
+      # Arguments that are encoded anew fit only the new context, which may name their key or their format.
+      delivered = Delivery.copy(@data)
+      return delivered if context == changes || changes.key?(["arguments"])
+
+      keys = context.keys.map(&:first)
+      fresh.reject { |key, _| keys.include?(key.to_s) }.merge(delivered.slice(*keys))
+    end
+
+    # @return [Hash] the new values of all that has changed, except for times
+    def changes_in(fresh)
+      before, after = [@data, fresh].map { |data| values_of(data.except(*KEYS_OF_QUEUE)) }
+      changed = (before.keys | after.keys).reject { |path| before[path] == after[path] }
+      changed.to_h { |path| [path, after[path]] }.reject { |_, value| CLOCK_READING.match?(value) }
+    end
+
+    # A value comes from the context if a twin of the job gets it too, although no callback has seen the twin.
+    def context_among(changes, job)
+      own = changes.reject { |path, _| KEYS_OF_JOB.include?(path.first) }
+      return own if own.empty?
+
+      twin = job.class.new
+      twin.job_id = job.job_id
+      twin.arguments = job.arguments
+      of_twin = values_of(twin.serialize)
+      own.select { |path, value| of_twin[path] == value }
     end
 
     # Uses texts for keys and values, because a queue that stores JSON turns symbols into texts.
