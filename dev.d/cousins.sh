@@ -174,7 +174,7 @@ on_few_processors() {
 # on_kvrocks NAME: runs the tests that need no feature which this server lacks. It speaks only RESP2 correctly.
 on_kvrocks() {
     local filters
-    mapfile -t filters < <(sed -E '/^(#|$)/d' tests/redis/on-kvrocks.txt)
+    mapfile -t filters < <(sed -E '/^(#|$)/d; s/^not /--skip\n/' tests/redis/on-kvrocks.txt)
     PORTALOCK_RESP2=1 REPEAT="PORTALOCK_RESP2=1 $REPEAT" cousin_tests "$1" "$1" redis "${filters[@]}"
 }
 

@@ -1,6 +1,7 @@
 //! Finds the channels of all locks on one server.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::ask::{Observer, accepted};
 use crate::base::error::{Result, Status};
@@ -26,14 +27,17 @@ pub(super) struct Catalog {
 
 /// Finds the locks in three ways. Members of this library subscribe to a helper channel of their
 /// lock. Members of portalocker have the lock's name in their connection's name. A holder that is
-/// away has only a key. `exact` is the only name that the caller wants, if there is one.
+/// away has only a key. `exact` is the only name that the caller wants, if there is one. Each
+/// step of the search has the whole `timeout`.
 pub(super) fn lock_channels(
     observer: &mut Observer,
     in_cluster: bool,
     exact: Option<Names>,
+    timeout: Duration,
 ) -> Result<Catalog> {
+    observer.allow(timeout);
     let subscribed = subscribed_channels(observer, in_cluster)?;
-    let mut catalog = reserved_channels(observer)?;
+    let mut catalog = reserved_channels(observer, timeout)?;
     if catalog.is_truncated
         && let Some(plain) = exact
     {
@@ -116,13 +120,14 @@ fn channel_of_member(name: &str) -> Option<&str> {
 
 /// The channels of the locks that have a reservation or a pause. Empty for a user who may not run
 /// `SCAN`.
-fn reserved_channels(observer: &mut Observer) -> Result<Catalog> {
+fn reserved_channels(observer: &mut Observer, timeout: Duration) -> Result<Catalog> {
     let channel_of = |key: &str| {
         let stem = key.strip_suffix("-shared").unwrap_or(key).strip_suffix("lock-hold")?;
         String::from_utf8(Names::channel_of(format!("{stem}{:032x}", 0).as_bytes())?.to_vec()).ok()
     };
     let (mut channels, mut cursor) = (BTreeSet::new(), "0".to_owned());
     for _ in 0..SCANS {
+        observer.allow(timeout);
         let scan = |keys, kind| ["SCAN", &cursor, "MATCH", keys, "COUNT", "10000", "TYPE", kind];
         let Some((next, holds)) = page(observer, &scan("*lock-hold*", "hash"))? else { break };
         let (_, records) = page(observer, &scan("*lock-hold-pause", "string"))?.unwrap_or_default();

@@ -219,7 +219,7 @@ impl Client {
         let (mut wanted, mut wholes) = (Vec::new(), BTreeMap::<String, InnerLocks>::new());
         let exact = glob::only_match(pattern).and_then(|name| self.names_of(&name).ok());
         let Catalog { channels, is_truncated } =
-            lock_channels(observer, self.target().cluster().is_some(), exact)?;
+            lock_channels(observer, self.target().cluster().is_some(), exact, timeout)?;
         for channel in channels {
             let Some(Ok(names)) = channel.strip_prefix(prefix).map(|name| self.names_of(name))
             else {

@@ -8,9 +8,11 @@ const MB: u64 = 1 << 20;
 const FIRST: u64 = MB;
 /// The limit for later replies. A list of half a million connections fits.
 const LATER: u64 = 256 * MB;
-/// What each line adds to the size. A list's item has three bytes or more on the wire, and takes
+/// What each item of a list adds to the size. It has three bytes or more on the wire, and takes
 /// about this much memory.
-const PER_LINE: u64 = 64;
+const PER_ITEM: u64 = 64;
+/// The characters with which a value of RESP begins. Other lines are part of a text.
+const BEGINNINGS: &[u8] = b"+-:$*_#,(!=%~|>";
 
 /// The size of the value that the parser is reading.
 pub(super) struct ReplySize {
@@ -28,8 +30,9 @@ impl ReplySize {
     }
 
     pub(super) fn add(&mut self, bytes: &[u8]) {
-        let lines = memchr::memchr_iter(b'\r', bytes).count();
-        self.size += bytes.len() as u64 + lines as u64 * PER_LINE;
+        let line_starts = memchr::memchr_iter(b'\n', bytes).filter_map(|end| bytes.get(end + 1));
+        let items = line_starts.filter(|first| BEGINNINGS.contains(first)).count();
+        self.size += bytes.len() as u64 + items as u64 * PER_ITEM;
     }
 
     pub(super) fn check(&self) -> Result<(), ConnectionError> {
@@ -37,5 +40,22 @@ impl ReplySize {
             return Err(ConnectionError::ReplyTooLarge { megabytes: self.limit / MB });
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fits(unit: &str) -> bool {
+        let mut size = ReplySize::first();
+        size.add(unit.repeat(100_000).as_bytes());
+        size.check().is_ok()
+    }
+
+    #[test]
+    fn the_items_of_a_list_count_with_their_memory_and_the_lines_of_a_text_do_not() {
+        assert!(!fits(":1\r\n"));
+        assert!(fits("line\r\n") && fits("\r"));
     }
 }

@@ -187,6 +187,19 @@ fn a_server_that_confirms_with_arrays_is_used_with_resp2() {
     assert!(problems(&url, None).iter().any(|finding| finding.found.starts_with("RESP2")));
 }
 
+#[test]
+fn each_page_of_a_long_search_for_keys_has_the_whole_timeout() {
+    let server = Server::start();
+    // The search takes twenty replies, and so twice the timeout.
+    let proxy = Proxy::editing(server.port(), |piece| {
+        if piece.is_reply() && piece.has("*2\r\n$1\r\n0\r\n*0") {
+            piece.replace("$1\r\n0\r\n", "$1\r\n1\r\n");
+            std::thread::sleep(crate::ms(300));
+        }
+    });
+    assert!(client(&proxy.url()).list("*", crate::ms(3_000)).unwrap().is_empty());
+}
+
 /// Kvrocks sends messages as arrays, also in RESP3.
 #[test]
 fn the_error_for_a_message_in_the_form_of_resp2_names_the_cure() {
