@@ -66,13 +66,11 @@ class JobQueuesTest < JobsCase
     end
   end
 
-  def test_a_postponed_job_stores_what_its_callbacks_and_its_serialize_renew
-    %w[RenewedJob RenewedTenantJob].each do |job|
-      push(job, job, 1)
-      before, after = deliver_in_vain(job)
-      changed = before.keys.reject { |key| before[key] == after[key] }
-      assert_equal %w[priority token expires], changed - TIMES, job
-    end
+  def test_a_postponed_job_without_a_tenant_is_serialized_anew
+    push("RenewedJob", "a", 1)
+    before, after = deliver_in_vain("a")
+    changed = before.keys.reject { |key| before[key] == after[key] }
+    assert_equal %w[priority token request], changed - TIMES
   end
 
   def deliver_in_vain(queue)

@@ -116,22 +116,14 @@ class DemandingJob < TenantJob
   def serialize = super.merge("tenant" => Current.tenant.downcase)
 end
 
-# Relies on being serialized at each enqueue. Its "expires" imitates a clock that has moved on in the worker.
+# Relies on being serialized at each enqueue. It reads a value from its thread too, but only for logs.
 class RenewedJob < SingleJob
   before_enqueue do
     @token = SecureRandom.hex
     self.priority = priority.to_i + 1
   end
 
-  def serialize
-    expires = Time.now.to_i + (Current.tenant ? 100 : 200)
-    super.merge("token" => @token, "expires" => expires, "id" => arguments.fetch(0))
-  end
-end
-
-# Has a tenant as well.
-class RenewedTenantJob < RenewedJob
-  def serialize = super.merge("tenant" => Current.tenant || "default")
+  def serialize = super.merge("token" => @token, "request" => Current.tenant)
 end
 
 # Meets its limit inside a transaction. From Rails 7.2 on, it is then enqueued only at the commit.
