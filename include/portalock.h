@@ -1856,7 +1856,7 @@ pl_status pl_lock_on_lost(struct pl_lock *lock,
  * If a callback of this lock is running, the call waits until it returns, unless the call comes from within
  * a callback. It never waits for the server.
  *
- * It also waits up to 100 ms for the `drop` of this lock's callbacks, unless it runs on the
+ * If a callback of this lock has a `drop`, the call also waits up to 100 ms for that, unless it runs on the
  * callback thread. After such a wait has timed out, no call waits until that thread has caught up.
  * So only `drop` tells for certain that a context is unused.
  */
