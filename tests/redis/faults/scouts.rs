@@ -212,6 +212,21 @@ fn a_refused_leave_of_a_scout_costs_no_hold() {
     held.release_wait(LONG).unwrap();
 }
 
+/// Such a holder is lost if any reply on its connection is late.
+#[test]
+fn a_scout_stays_off_the_connection_of_a_holder_without_a_session_timeout() {
+    let server = Server::start();
+    let _holder = stopped_holder(&server, "jobs", PATIENT);
+    let client = client(&server.url());
+    let mut options = LockOptions::new();
+    options.health_check_interval(ms(60_000)).unwrap();
+    let permit = client.semaphore("gpu", 2, options).unwrap();
+    permit.acquire(Wait::For(LONG)).unwrap();
+    let before = server.shared_connections().len();
+    await_scout(&server, &lock(&client, "jobs"));
+    assert!(server.shared_connections().len() > before);
+}
+
 #[test]
 fn cancelled_reads_without_scripts_leave_a_stalled_reader_alone() {
     needs!(Users);
