@@ -68,6 +68,14 @@ fn reset(server: &Server) {
     }
 }
 
+/// Whether these commands leave `channel`.
+fn leaves(commands: &str, channel: &str) -> bool {
+    commands.split("\n*").any(|command| {
+        let has = |word| command.split_whitespace().any(|its| its == word);
+        has("UNSUBSCRIBE") && has(channel)
+    })
+}
+
 #[test]
 fn recipes_keep_exclusion() {
     let server = Server::start();

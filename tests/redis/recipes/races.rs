@@ -165,11 +165,11 @@ fn another_number_of_permits_is_noticed_after_a_rejoin() {
     let flags = (has_counted.clone(), has_left.clone(), may_rejoin.clone());
     network.on_data(move |_, data| {
         let (has_counted, has_left, may_rejoin) = &flags;
-        let has = |command| data.contains(&format!("\n{command}\r\n$13\r\n{SIZE}\r\n"));
-        if has("SUBSCRIBE") && has_left.load(Ordering::SeqCst) {
+        let joins = data.contains(&format!("\nSUBSCRIBE\r\n$13\r\n{SIZE}\r\n"));
+        if joins && has_left.load(Ordering::SeqCst) {
             wait_until(LONG, || may_rejoin.load(Ordering::SeqCst));
         }
-        has_left.fetch_or(has("UNSUBSCRIBE"), Ordering::SeqCst);
+        has_left.fetch_or(super::leaves(data, SIZE), Ordering::SeqCst);
         has_counted.fetch_or(data.contains("gpu-permits-256\r\n:0"), Ordering::SeqCst);
     });
     let (own, (ends, ended)) = (client(&network.url), channel());

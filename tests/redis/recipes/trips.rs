@@ -60,7 +60,7 @@ fn a_set_that_has_waited_takes_its_other_names_in_one_round_trip() {
     let has_let_go = Arc::new(AtomicBool::new(false));
     let of_hook = has_let_go.clone();
     network.on_data(move |_, data| {
-        of_hook.fetch_or(data.contains("UNSUBSCRIBE\r\n$1\r\nb\r\n"), SeqCst);
+        of_hook.fetch_or(super::leaves(data, "b"), SeqCst);
     });
     let set = waiting(own.lock_set(names, patient()));
     assert!(wait_until(LONG, || has_let_go.load(SeqCst) && server.members("c") == 0));
