@@ -28,6 +28,11 @@ impl Membership {
     }
 
     pub(super) fn check_presence(&mut self, watched: Vec<Suspect>, commands: &mut Commands) {
+        // With RESP2, a subscription between this count and the next ping would take two round trips.
+        // A connection could leave meanwhile, miss the ping, and be back for the count after it.
+        if let Some(number) = self.contender.take_next_subscription() {
+            commands.open_response(self.response(number));
+        }
         let ids = watched.iter().filter_map(Suspect::id);
         commands.which(&ids.map(|id| self.owner.names.token_channel(id)).collect::<Vec<_>>());
         self.reaping().counts.push_back(Presence::Pinged(watched));
