@@ -55,12 +55,16 @@ fn an_earlier_reload_does_not_end_the_successor() {
 #[test]
 fn with_signal_command_only_the_workers_of_the_successor_get_no_signal() {
     let server = Server::start();
-    let successor = "trap 'kill -USR1 $!; wait; exit' TERM; sh -c \"$0\" - $1 & wait";
+    let successor = "trap 'kill -USR1 $!; wait; exit' TERM; trap 'echo succeeds' USR2; \
+        sh -c \"$0\" - $1 & wait; wait";
     let worker = format!("trap 'echo finishes; exit' USR1; {DAEMON}");
     let words = ["run", "--hold-for-job", "--signal-command-only", "x", "sh", "-c"];
     let command = ["sh -c \"$0\" \"$1\" $$ & exit 3", successor, &worker];
     let run = portalock(&server).args(&words).args(&command).start();
     run.await_out(" runs");
+    // The worker can see the command's end before portalock does. Until then SIGTERM ends the job.
+    run.signal(libc::SIGUSR2);
+    run.await_out("succeeds");
     run.signal(libc::SIGTERM);
     let ended = run.wait();
     assert!(ended.out.contains("finishes") && !ended.out.contains("stops"), "{ended:?}");
