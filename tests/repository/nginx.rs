@@ -15,7 +15,7 @@ use self::host::{Nginx, Site};
 use crate::support::locks::{census, lone_lock};
 use crate::support::process::{LONG, Running};
 use crate::support::tls::{Authority, Secure};
-use crate::support::{Server, SetAtEnd, is_alive, signal, skip};
+use crate::support::{Server, SetAtEnd, is_alive, signal, skip, wait_until};
 
 const LOCK: &str = "account:ann";
 const PATH: &str = "/accounts/ann";
@@ -147,7 +147,7 @@ impl Scene<'_> {
     fn traffic_goes_on_through_reloads_and_a_killed_worker(&self) {
         let is_over = AtomicBool::new(false);
         let is_killed = AtomicBool::new(false);
-        let site = self.site;
+        let (site, backend) = (self.site, self.backend);
         let patient_client = || {
             while !is_over.load(Ordering::SeqCst) {
                 let status = site.send(PATH).status();
@@ -155,11 +155,17 @@ impl Scene<'_> {
                 assert!(status == Some(200) || status.is_none() && may_be_cut_off, "{status:?}");
             }
         };
-        // It leaves before, during and after the backend's work.
+        // It leaves before, during and after the backend's work. Then it waits for another request's
+        // turn, because a fixed rate of TLS handshakes would overload a slow machine.
         let hasty_client = || {
             for turn in (0..16).cycle().take_while(|_| !is_over.load(Ordering::SeqCst)) {
-                let _request = site.send(PATH);
+                let request = site.send(PATH);
                 std::thread::sleep(WORK * turn / 2);
+                drop(request);
+                let begun = backend.counts().begun;
+                wait_until(LONG, || {
+                    is_over.load(Ordering::SeqCst) || backend.counts().begun > begun
+                });
             }
         };
         std::thread::scope(|scope| {
