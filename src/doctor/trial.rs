@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::finding::Finding;
+use super::finding::{Finding, Severity};
 use super::scripts::unused_name;
 use super::time_limit::TimeLimit;
 use crate::api::Client;
@@ -37,6 +37,15 @@ impl Client {
         let finding = outcome.unwrap_or_else(|error| of_failure(&error, name.is_some()));
         let garbling = self.target().access().version.garbles_resp3().then(of_garbling);
         garbling.filter(|garbling| garbling.severity > finding.severity).unwrap_or(finding)
+    }
+}
+
+impl Finding {
+    /// For the command: whether this is a trial that has found out nothing about the server, as
+    /// without rights or time.
+    #[doc(hidden)]
+    pub fn is_skipped_trial(&self) -> bool {
+        self.severity == Severity::Unclear && self.subject == NAME
     }
 }
 

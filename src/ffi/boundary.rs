@@ -103,6 +103,10 @@ impl Context {
         Self { pointer: context, drop }
     }
 
+    pub(super) fn has_drop(&self) -> bool {
+        self.drop.is_some()
+    }
+
     /// Calls one of the program's callbacks with the context, and tells a thread sanitizer that the
     /// callback is synchronized with the program's other threads. The sanitizer would otherwise
     /// report the callback's data as a race.

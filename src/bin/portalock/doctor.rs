@@ -45,7 +45,9 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
         .then(|| logging::muted(|| client.try_a_lock(arguments.lock.as_deref(), &limit)));
     let verdict = trial.as_ref().map_or(SKIPPED, trial_word);
     // A skipped trial must not change the exit status.
-    findings.extend(trial.take_if(|trial| trial.severity != Severity::Fine && !is_skipped(trial)));
+    findings.extend(
+        trial.take_if(|trial| trial.severity != Severity::Fine && !trial.is_skipped_trial()),
+    );
     if status(&findings) != exit::DANGER {
         findings
             .extend(logging::muted(|| client.look_for_masters(arguments.lock.as_deref(), &limit)));
@@ -118,12 +120,7 @@ fn word(severity: Severity) -> &'static str {
 }
 
 fn trial_word(trial: &Finding) -> &'static str {
-    if is_skipped(trial) { SKIPPED } else { word(trial.severity) }
-}
-
-/// Whether the trial has found out nothing about the server, as without rights or time.
-fn is_skipped(trial: &Finding) -> bool {
-    trial.severity == Severity::Unclear && trial.subject == "trial"
+    if trial.is_skipped_trial() { SKIPPED } else { word(trial.severity) }
 }
 
 fn as_text(findings: &[Finding], trial: Option<&Finding>, usage: Option<&Usage>) -> String {

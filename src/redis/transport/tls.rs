@@ -12,6 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
+use super::basic_constraints::denies_being_ca;
 use super::pem::{self, certificates, directory, unreadable};
 use super::system_roots;
 pub(crate) use super::tls_fault::tls_error_text;
@@ -155,8 +156,13 @@ fn roots(ca: Option<&PemSource>) -> Result<(RootCertStore, Vec<CertificateDer<'s
         _ => certificates(source)?,
     };
     for certificate in &found {
-        let add = roots.add(certificate.clone());
-        add.map_err(|_| unreadable("certificate", source, &"it has an invalid certificate"))?;
+        let anchor = webpki::anchor_from_trusted_cert(certificate)
+            .map_err(|_| unreadable("certificate", source, &"it has an invalid certificate"))?;
+        // webpki would take a certificate with `CA:FALSE` for a CA too, and one server's key could
+        // then vouch for any other host.
+        if !denies_being_ca(certificate) {
+            roots.roots.push(anchor.to_owned());
+        }
     }
     Ok((roots, found))
 }

@@ -7,8 +7,6 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-use super::basic_constraints::denies_being_ca;
-
 #[derive(Debug)]
 pub(super) struct Verifier {
     /// The CAs that may vouch for a server.
@@ -19,19 +17,11 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    /// Trusts `roots`, except for the `listed` certificates that have `CA:FALSE`. webpki would take
-    /// those for CAs too, and one server's key could then vouch for any other host.
     pub(super) fn new(
-        mut roots: RootCertStore,
+        roots: RootCertStore,
         listed: Vec<CertificateDer<'static>>,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Self {
-        if !listed.is_empty() {
-            roots = RootCertStore::empty();
-            roots.add_parsable_certificates(
-                listed.iter().filter(|certificate| !denies_being_ca(certificate)).cloned(),
-            );
-        }
         Self { roots, listed, algorithms }
     }
 }
