@@ -9,6 +9,7 @@
 //! * [`scripts`], [`lua`]: its scripts, in Rust and in Lua.
 //! * [`network`], [`socket`]: the connections of all worlds, and their failures. [`traffic`]: their
 //!   packets as events.
+//! * [`fingerprint`]: a hash of all that the clients send.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the
 //!   connections.
 //! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the
@@ -33,6 +34,7 @@ mod echoes;
 #[path = "../support/effort.rs"]
 mod effort;
 mod faults;
+mod fingerprint;
 mod flow;
 mod heirs;
 mod host;

@@ -12,6 +12,7 @@ use std::ops::{Index, IndexMut, Range};
 use std::rc::Rc;
 
 use crate::agenda::Moment;
+use crate::fingerprint::Fingerprint;
 use crate::node::Node;
 use crate::socket::{End, Plug, Socket};
 
@@ -201,16 +202,33 @@ pub struct Network {
     cut_until: Vec<[Moment; 2]>,
     /// Until when a server reads no packets.
     stalled_until: BTreeMap<usize, Moment>,
+    /// Names the run in the record of fingerprints.
+    seed: u64,
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        self.fingerprint().record(self.seed);
+    }
 }
 
 impl Network {
-    pub fn new(hosts: usize) -> Self {
+    pub fn new(hosts: usize, seed: u64) -> Self {
         Self {
             conns: vec![Conn { host: usize::MAX, finished: true, ..Conn::default() }],
             live: Vec::new(),
             cut_until: vec![[0; 2]; hosts],
             stalled_until: BTreeMap::new(),
+            seed,
         }
+    }
+
+    pub fn fingerprint(&self) -> Fingerprint {
+        let mut all = Fingerprint::default();
+        for conn in &self.conns {
+            all.add_connection(&conn.socket.borrow().sent);
+        }
+        all
     }
 
     /// The id that the next connection gets.

@@ -121,9 +121,11 @@ fn run_many(
         }
     };
     let threads = thread::available_parallelism().map_or(1, usize::from);
+    // The record of fingerprints knows a test by the name of its thread.
+    let test = thread::current().name().unwrap_or_default().to_owned();
     thread::scope(|scope| {
         for _ in 0..threads {
-            scope.spawn(work);
+            thread::Builder::new().name(test.clone()).spawn_scoped(scope, work).unwrap();
         }
     });
     let (done, sum, tightest) = sum.into_inner().unwrap();

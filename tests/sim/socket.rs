@@ -8,6 +8,8 @@ use std::rc::Rc;
 
 use portalock::simulation::Transport;
 
+use crate::fingerprint::Fingerprint;
+
 /// The way in which the client learns of the end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
@@ -26,6 +28,7 @@ pub struct Socket {
     /// Whether the library has read the end.
     pub told: bool,
     pub outbox: Vec<u8>,
+    pub sent: Fingerprint,
     /// How many more bytes the socket accepts.
     pub room: usize,
     /// Whether the socket has refused a part of the bytes.
@@ -79,6 +82,7 @@ impl Transport for Plug {
         let count = bytes.len().min(socket.room);
         socket.room -= count;
         socket.outbox.extend(&bytes[..count]);
+        socket.sent.add(&bytes[..count]);
         if count == 0 {
             socket.choked = true;
             return Err(io::ErrorKind::WouldBlock.into());

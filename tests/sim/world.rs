@@ -71,6 +71,7 @@ pub struct World {
 pub struct Outcome {
     pub violation: Option<String>,
     pub stats: Stats,
+    pub fingerprint: u64,
     /// The largest part of its time limit that any acquire has used.
     pub tightest: f64,
     /// The most later attempts that were served before an earlier one.
@@ -113,7 +114,7 @@ impl World {
             stalled: None,
             stalled_since: 0,
             down: false,
-            network: Network::new(setup.hosts),
+            network: Network::new(setup.hosts, dice.seed()),
             hosts,
             actors: (0..setup.actors.len())
                 .map(|n| Actor::new(setup.machine(n, &names), 0))
@@ -231,6 +232,7 @@ impl World {
         Outcome {
             violation,
             stats: self.stats,
+            fingerprint: self.network.fingerprint().hash(),
             tightest,
             most_overtaken,
             overtaken_by,

@@ -5,7 +5,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The generator is SplitMix64.
 #[derive(Clone)]
-pub struct Dice(u64);
+pub struct Dice {
+    seed: u64,
+    state: u64,
+}
 
 impl Dice {
     /// Takes the seed from `PORTALOCK_SEED` or the clock, and prints it.
@@ -18,7 +21,11 @@ impl Dice {
     }
 
     pub fn with_seed(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x2545_f491_4f6c_dd1d))
+        Self { seed, state: seed.wrapping_mul(0x2545_f491_4f6c_dd1d) }
+    }
+
+    pub fn seed(&self) -> u64 {
+        self.seed
     }
 
     /// An independent sequence for another thread.
@@ -27,8 +34,8 @@ impl Dice {
     }
 
     pub fn word(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
+        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.state;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         mixed ^ (mixed >> 31)

@@ -61,7 +61,7 @@ impl World {
             judge: Judge::new(&plan),
             holds: 0,
             owners: BTreeMap::new(),
-            network: Network::new(plan.hosts.len()),
+            network: Network::new(plan.hosts.len(), dice.seed()),
             is_traced: setting("PORTALOCK_SIM_SEED").is_some(),
             has_asked: false,
             failed_at: 0,

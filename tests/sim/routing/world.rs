@@ -107,7 +107,7 @@ impl World {
             unmapped_connections: 0,
             is_cluster: topology == Topology::Cluster,
             nodes: Default::default(),
-            network: Network::new(1),
+            network: Network::new(1, seed),
             connections: BTreeMap::new(),
             holds: 0,
             clock,
