@@ -42,7 +42,7 @@ pub struct ReapedConnection {
     pub silence: Duration,
 }
 
-/// The open pings of some connections at one of their locks.
+/// Connections that have missed a round at one lock, and the pings that they may still answer.
 struct Trial {
     names: Names,
     probe: SuspectProbe,

@@ -50,6 +50,9 @@ impl Processes {
     pub fn signal_all(&self, signal: Signal) {
         // List the processes before any gets the signal. A process that is then started to clean up
         // must not get it too.
+        //
+        // An inner run passes other signals on by itself. But its job may have been stopped from
+        // here, and a second `SIGCONT` does no harm.
         let all =
             if signal == Signal::CONT { self.tree.all() } else { self.tree.without_inner_runs() };
         self.signal_command(signal);
