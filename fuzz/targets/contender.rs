@@ -30,6 +30,10 @@ fn run(u: &mut Unstructured) -> Result<()> {
     if let Some(shared_id) = shared_id(u)? {
         contender.move_to_shared_connection(shared_id);
     }
+    // A further byte would change the meaning of the stored inputs.
+    if contender.id().0 % 2 == 1 {
+        contender.use_two_sockets();
+    }
     let mut watch = Watch::new(contender);
     watch.drain(0);
     while !u.is_empty() {
@@ -291,6 +295,8 @@ struct Watch {
     visiting: bool,
     /// The number of the latest ping.
     asked: Option<u32>,
+    /// The number of the coming ping whose response channel is subscribed.
+    opened: Option<u32>,
     /// The members that have said that they hold, since the echo of the latest ping.
     holders: BTreeMap<HolderId, Mode>,
     /// The members on the latest list of connections.
@@ -312,6 +318,7 @@ impl Watch {
             has_heir: false,
             visiting: false,
             asked: None,
+            opened: None,
             holders: BTreeMap::new(),
             listed: Vec::new(),
         }
@@ -422,21 +429,28 @@ impl Watch {
     fn check(&mut self, output: Output) {
         let phase = self.contender.phase();
         match output {
-            Output::Join { number, .. } => {
+            Output::Join { number, line, .. } => {
                 assert!(
                     self.asked.is_none_or(|asked| asked < number),
                     "the number of a ping must not repeat"
                 );
                 self.holders.clear();
-                assert!(!self.leaving && !self.in_line);
-                self.visiting = self.contender.is_visiting();
+                assert!(!self.leaving);
+                assert_eq!(std::mem::take(&mut self.in_line), line == LineAtJoin::Leave);
+                self.visiting = line == LineAtJoin::Keep;
+                self.opened = Some(number);
             }
-            Output::Ask { number, subscribe, .. } => {
-                let next = if subscribe { self.asked.map(|n| n + 1) } else { Some(number) };
-                assert!(
-                    next == Some(number) && self.asked < Some(number),
+            Output::TellSuccessor => assert!(self.in_line),
+            Output::OpenResponse(number) => {
+                assert_eq!(
+                    Some(number),
+                    self.asked.map(|asked| asked + 1),
                     "the numbers of the pings must rise by one"
                 );
+                self.opened = Some(number);
+            }
+            Output::Ask { number, .. } => {
+                assert_eq!(self.opened.take(), Some(number), "a ping needs its response channel");
                 self.asked = Some(number);
             }
             Output::Count(_) | Output::LookForTurn => {
@@ -473,10 +487,13 @@ impl Watch {
                     self.holders
                 );
             }
-            Output::Leave | Output::LeaveForLine { .. } => {
+            Output::Leave { .. } | Output::LeaveForLine { .. } => {
                 assert!(!self.leaving, "the contender must leave only once");
                 self.leaving = true;
-                self.in_line |= self.visiting && output != Output::Leave;
+                if let Output::LeaveForLine { keeps_line, .. } = output {
+                    assert_eq!(keeps_line, self.visiting, "only a visitor has a place to keep");
+                    self.in_line |= keeps_line;
+                }
                 self.holders.clear();
             }
             Output::DrawTicket => {
@@ -516,7 +533,7 @@ impl Watch {
                 assert_eq!(self.contender.wants(), Mode::Exclusive, "readers must not call");
             }
             Output::TakeSeat => assert_eq!(self.contender.wants(), Mode::Exclusive),
-            Output::AskAlive => assert!(self.in_line),
+            Output::AskAlive { .. } => assert!(self.in_line),
             Output::Verify { .. } | Output::Verified { .. } => {
                 assert_eq!(phase, Phase::Held);
             }

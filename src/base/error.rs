@@ -84,6 +84,8 @@ pub struct Error {
     status: Status,
     message: String,
     cause: Option<Cause>,
+    /// The ACL rule with which the message ends.
+    missing_rule: Option<Box<str>>,
 }
 
 /// Why a server has refused a command, where the status does not tell.
@@ -109,7 +111,20 @@ impl Error {
     }
 
     pub(crate) fn new(status: Status, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), cause: None }
+        Self { status, message: message.into(), cause: None, missing_rule: None }
+    }
+
+    /// Names the ACL rule that would allow what the server has refused.
+    pub(crate) fn lacking(mut self, rule: &str) -> Self {
+        self.message += &naming_missing(rule);
+        Self { missing_rule: Some(rule.into()), ..self }
+    }
+
+    /// Replaces the missing rule, if the error names one.
+    pub(crate) fn map_missing_rule(mut self, map: impl FnOnce(&str) -> String) -> Self {
+        let Some(rule) = self.missing_rule.take() else { return self };
+        self.message.truncate(self.message.len() - naming_missing(&rule).len());
+        self.lacking(&map(&rule))
     }
 
     pub(crate) fn caused_by(self, cause: Option<Cause>) -> Self {
@@ -149,6 +164,10 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         Status::RETRYABLE.contains(&self.status)
     }
+}
+
+fn naming_missing(rule: &str) -> String {
+    format!(" (missing rule: {rule})")
 }
 
 impl fmt::Display for Error {

@@ -23,3 +23,4 @@ pub(crate) mod pruning;
 pub(crate) mod random;
 pub(crate) mod stats;
 pub(crate) mod threads;
+pub(crate) mod unix_time;

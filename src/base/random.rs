@@ -1,9 +1,11 @@
 //! Random numbers from the system, and ids that are made of them.
 
 use std::hash::{BuildHasher, RandomState};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use uuid::Builder;
+
+use super::unix_time::unix_time;
 
 pub(crate) fn fill(bytes: &mut [u8]) {
     if getrandom::fill(bytes).is_ok() {
@@ -22,7 +24,7 @@ pub(crate) fn fill(bytes: &mut [u8]) {
 /// A new UUIDv7: the time in milliseconds, and 74 random bits. Unlike `Uuid::now_v7`, this works
 /// without /dev.
 pub(crate) fn unique_id() -> u128 {
-    let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let millis = unix_time().as_millis();
     let mut rest = [0; 10];
     fill(&mut rest);
     Builder::from_unix_timestamp_millis(millis as u64, &rest).into_uuid().as_u128()

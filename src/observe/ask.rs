@@ -258,7 +258,7 @@ impl<'a> Observer<'a> {
 /// Fails if the reply is a refusal. `rule` is the ACL rule that allows the command.
 pub(super) fn accepted(reply: Reply, rule: &str) -> Result<Reply> {
     let Reply::Refused(refusal) = reply else { return Ok(reply) };
-    Err(refusal.error(&refusal.missing_rule(rule)))
+    Err(refusal.with_remedy(refusal.error(""), rule))
 }
 
 /// `None` if the user may not send the command. Fails for any other refusal.

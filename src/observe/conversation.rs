@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::period::unix_time;
 use crate::base::error::{Error, Result};
+use crate::base::unix_time::unix_time;
 use crate::protocol::Names;
 use crate::redis::resp::{Commands, Frame};
 use crate::redis::server::BlockingConnection;

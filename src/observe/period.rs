@@ -1,6 +1,8 @@
 //! The period of `hold_at_least`, as an observer sees it.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
+
+use crate::base::unix_time::unix_time;
 
 /// The period of [`hold_at_least`](crate::LockOptions::hold_at_least) that a holder has begun.
 /// Readers share one, which is shown at the reader whose period ends last.
@@ -19,8 +21,4 @@ impl Period {
     pub fn left(&self) -> Duration {
         Duration::from_millis(self.ends_ms).saturating_sub(unix_time())
     }
-}
-
-pub(super) fn unix_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

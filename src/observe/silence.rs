@@ -260,6 +260,6 @@ impl Observer<'_> {
 }
 
 pub(super) fn denied(what: &str, words: &str, rule: &str) -> Error {
-    let text = format!("the server does not let this user {what}: {words} (missing rule: {rule})");
-    Error::new(Status::Denied, text)
+    let text = format!("the server does not let this user {what}: {words}");
+    Error::new(Status::Denied, text).lacking(rule)
 }

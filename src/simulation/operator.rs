@@ -84,7 +84,7 @@ impl<P: Transport> Conversation for Operator<'_, P> {
 
     fn observe(&mut self, names: &Names) {
         self.stream.observe_master();
-        self.owner = Some(Owner { names: Arc::new(names.clone()), serial: 0 });
+        self.owner = Some(Owner::of_lock(Arc::new(names.clone())));
     }
 
     fn commands(&mut self, names: &Names) -> Result<Commands> {

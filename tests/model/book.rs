@@ -9,8 +9,8 @@ use std::num::NonZeroU32;
 
 use portalock::protocol::{
     self, Audience, Call, Called, Cause, Come, Contender, Count, Counter, Event, ForeignStanding,
-    Front, HoldMachine, HolderId, Input, MemberId, Mode, Output, Passed, Phase, Ping, Record,
-    ReplyTo, Standing, State, Stop, Suspect, Ticket, Time, Timer, Timing, Uptime,
+    Front, HoldMachine, HolderId, Input, LineAtJoin, MemberId, Mode, Output, Passed, Phase, Ping,
+    Record, ReplyTo, Standing, State, Stop, Suspect, Ticket, Time, Timer, Timing, Uptime,
 };
 
 use crate::case::Case;
@@ -89,14 +89,15 @@ impl Stimulus {
 pub enum Effect {
     Join {
         seated: bool,
-        /// A waiter from the line leaves the count to its ping.
-        counts: bool,
+        count: Option<Audience>,
+        line: LineAtJoin,
     },
     /// A command of the line, or of the hold.
     Command(Message),
+    OpenResponse,
     Ask {
-        first: bool,
-        keeps: bool,
+        /// Whether the response channels of earlier pings end.
+        drops: bool,
         kind: Kind,
     },
     Count,
@@ -115,6 +116,7 @@ pub enum Effect {
     Leave {
         known: bool,
         keeps_seat: bool,
+        keeps_line: bool,
     },
     Gone,
     Broken(&'static str),
@@ -212,10 +214,12 @@ impl<'a> Book<'a> {
     /// Returns the new contender of an acquire, or of its heir with this number.
     fn new_contender(&self, who: u8, heir: u8) -> Contender {
         let id = self.case.id_of_heir(who, heir);
-        let mut contender = Contender::new(id, self.case.plan(who).wants, self.timing())
-            .with_mutant(self.case.mutant);
+        let mut contender = Contender::new(id, self.case.plan(who).wants, self.timing());
         if let Some(shared_id) = self.case.shared_id(who) {
             contender.move_to_shared_connection(shared_id);
+        }
+        if self.case.two_streams {
+            contender.use_two_sockets();
         }
         if self.case.plan(who).is_scout { contender.scouting() } else { contender }
     }
@@ -340,8 +344,10 @@ impl<'a> Book<'a> {
             }
             let effect = match self.effect_of(output, who, contender) {
                 Some(Effect::Answer { .. }) if hold.is_silent(Uptime::ZERO) => None,
-                Some(Effect::Leave { keeps_seat, .. }) if hold.is_silent(Uptime::ZERO) => {
-                    effects.push(Effect::Leave { known: false, keeps_seat });
+                Some(Effect::Leave { keeps_seat, keeps_line, .. })
+                    if hold.is_silent(Uptime::ZERO) =>
+                {
+                    effects.push(Effect::Leave { known: false, keeps_seat, keeps_line });
                     Some(Effect::Command(Message::new(Kind::PublishLeft, who).count(WITHOUT_ID)))
                 }
                 effect => effect,
@@ -564,9 +570,8 @@ impl<'a> Book<'a> {
         Record { id: MemberId::Legacy(0), shared_id: None, ticket: None, standing }
     }
 
-    /// `after` is the contender after the input.
+    /// `after` is the contender after the input. It only tells its ticket.
     fn effect_of(&self, output: Output, who: u8, after: &Contender) -> Option<Effect> {
-        let phase = after.phase();
         let has_seats = self.case.may_have_line() && self.case.plan(who).wants == Mode::Exclusive;
         let line = |kind, n: bool| Effect::Command(Message::new(kind, who).count(n.into()));
         Some(match output {
@@ -576,8 +581,8 @@ impl<'a> Book<'a> {
             {
                 return None;
             }
-            Output::Join { seated, .. } => {
-                Effect::Join { seated: seated && has_seats, counts: phase != Phase::Waiting }
+            Output::Join { seated, count, line, .. } => {
+                Effect::Join { seated: seated && has_seats, count, line }
             }
             Output::TakeSeat => line(Kind::TakeSeat, false),
             Output::DropSeat { confirm } => line(Kind::DropSeat, confirm),
@@ -587,7 +592,7 @@ impl<'a> Book<'a> {
                 Effect::Command(Message::new(Kind::MoveInLine, who).count(after.ticket()?.0 as u8))
             }
             Output::LeaveLine { confirm } => line(Kind::LeaveLine, confirm),
-            Output::AskAlive => line(Kind::AskAlive, false),
+            Output::AskAlive { .. } => line(Kind::AskAlive, false),
             Output::Call(Call { seats, count, cause, come }) => {
                 let (head, until) = come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
                 // No case has enough members to take more seats than a message can name.
@@ -596,15 +601,17 @@ impl<'a> Book<'a> {
                     .stale(count > 1);
                 Effect::Command(call.beside(head as u8).third(until as u8))
             }
-            Output::LeaveForLine { known } => Effect::Leave { known, keeps_seat: false },
-            Output::Ask { exact, subscribe, drop, audience, .. } => {
+            Output::LeaveForLine { known, keeps_line } => {
+                Effect::Leave { known, keeps_seat: false, keeps_line }
+            }
+            Output::OpenResponse(_) => Effect::OpenResponse,
+            Output::Ask { exact, drop, audience, .. } => {
                 let kind = match audience {
                     Audience::Writers => Kind::PublishWriters,
                     Audience::All if exact => Kind::PublishExact,
                     Audience::All => Kind::Publish,
                 };
-                let keeps = subscribe && drop.is_empty();
-                Effect::Ask { first: !subscribe, keeps, kind }
+                Effect::Ask { drops: !drop.is_empty(), kind }
             }
             Output::Count(Audience::All) => Effect::Count,
             Output::Count(Audience::Writers) => Effect::CountWriters,
@@ -613,7 +620,7 @@ impl<'a> Book<'a> {
             Output::FindMembers if self.case.unlisted => line(Kind::FindMembers, false),
             Output::FindMembers => return None,
             Output::Reap(suspect) => Effect::Kill(suspect.client as u8),
-            Output::Pong { to, answer } => {
+            Output::Pong { to, answer, .. } => {
                 let (to, stale) = self.asked_by(&to);
                 let wants = self.case.plan(who).wants;
                 let truthful = answer.state != State::Held || answer.holds == Some(wants);
@@ -629,6 +636,8 @@ impl<'a> Book<'a> {
                 unreachable!("no member expects a crowd")
             }
             Output::Granted => Effect::Granted,
+            // All clocks agree here, so no waiter needs another's id.
+            Output::TellSuccessor => return None,
             Output::Queued { .. }
             | Output::Unqueued
             | Output::BackOff { .. }
@@ -637,10 +646,9 @@ impl<'a> Book<'a> {
             | Output::OfferTurn => {
                 return None;
             }
-            Output::Leave => Effect::Leave {
-                known: !self.case.plan(who).is_scout,
-                keeps_seat: has_seats && phase == Phase::BackingOff,
-            },
+            Output::Leave { known, keeps_seat, .. } => {
+                Effect::Leave { known, keeps_seat: has_seats && keeps_seat, keeps_line: false }
+            }
             Output::Gone => Effect::Gone,
             Output::Broken(why) => Effect::Broken(why),
             // Any member may be reaped at any time here. The simulator checks which ones are.

@@ -291,6 +291,15 @@ fn replies_and_calls_may_pass_each_other() {
     holds(Case::new(&["W", "W", "W"]).on_channel(1).two_streams().one_pipeline(), 20_000);
 }
 
+/// Other members' commands may come between those of a waiter that leaves the line. Their order
+/// depends on the version of RESP, and a visitor keeps its place in both.
+#[test]
+fn a_waiter_is_served_whatever_comes_between_the_line_and_its_seat() {
+    let case = || Case::new(&["W", "W", "W"]).on_channel(0);
+    holds(case().long_line().premature(1), 20_000);
+    holds(case().two_streams().timeouts(1), 20_000);
+}
+
 /// A waiter may learn at any moment that its ticket is of another counter, also while a call is on
 /// its way to it.
 #[test]

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
+use portalock::protocol::MutantSwitch;
+
 use crate::case::Case;
 use crate::fingerprint::{Fingerprint, of_bytes};
 use crate::live::Graph;
@@ -49,6 +51,7 @@ pub fn explore(case: &Case) -> Outcome {
 }
 
 pub fn explore_within(case: &Case, bounds: Bounds) -> Outcome {
+    let _switch = MutantSwitch::new(case.mutant);
     let begun = Instant::now();
     let mut search = Search::new(case);
     let violation = search.run(bounds, begun);

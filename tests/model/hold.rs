@@ -32,7 +32,7 @@ pub fn of(case: &Case, who: u8, timing: Timing) -> Option<HoldMachine> {
         has_periods: guard.has_period(),
         period: guard.has_period().then_some(Duration::from_secs(60)),
     };
-    Some(HoldMachine::new(rules, case.mutant.into()))
+    Some(HoldMachine::new(rules))
 }
 
 impl Guard {

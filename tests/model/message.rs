@@ -13,14 +13,13 @@ use crate::world::Set;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Subscribes to the lock channel, the events channel and the first response channel. If `n` is
-    /// 1, also to the seats.
+    /// 1, also to the seats, and if `m` is 1, to the line.
     Subscribe,
-    /// The `NUMSUB` at the end of the join pipeline.
+    /// The `NUMSUB` at the end of the join pipeline. If `n` is 1, it leaves out the other readers.
     CountJoin,
-    /// Subscribes to the response channel of a further ping. If `n` is 0, it also gives up the
-    /// channels before it.
+    /// Subscribes to the response channel of a further ping.
     SubscribeReply,
-    /// Publishes a ping.
+    /// Publishes a ping. If `m` is 1, each kind of ping also gives up the earlier response channels.
     Publish,
     /// The `NUMSUB` after a ping. `n` is the result of the ping's `PUBLISH`.
     CountAsk,
@@ -173,6 +172,11 @@ pub fn deliveries() -> impl Iterator<Item = Kind> {
 }
 
 impl Kind {
+    /// Tells whether the command publishes a ping.
+    pub fn is_ping(self) -> bool {
+        matches!(self, Self::Publish | Self::PublishExact | Self::PublishWriters)
+    }
+
     /// Tells whether the message is the reply to a command, and not a published message or a change
     /// of a subscription.
     pub fn is_reply(self) -> bool {

@@ -14,20 +14,24 @@ impl Rules<'_> {
         let members = world.subscribers(self.case).count_ones() as u8;
         let stale = command.stale;
         let reply = |kind| Message::new(kind, who).stale(stale).count(members);
+        if command.kind.is_ping() && command.m == 1 {
+            world.at_mut(who).keeps_reply = false;
+        }
         match command.kind {
             Kind::Subscribe => {
                 world.at_mut(who).subscribed = true;
                 world.at_mut(who).seated = command.n == 1;
+                world.at_mut(who).in_line |= command.m == 1;
                 world.at_mut(who).keeps_reply = false;
             }
             Kind::SubscribeReply => {
                 world.at_mut(who).reply_stale = stale;
-                world.at_mut(who).keeps_reply = command.n == 1;
+                world.at_mut(who).keeps_reply = true;
             }
             Kind::CountJoin => {
                 let joined = if self.case.plan(who).is_scout {
                     reply(Kind::Joined).count(1)
-                } else if self.reads(who) {
+                } else if command.n == 1 {
                     reply(Kind::Joined).count(self.writers(world) + 1)
                 } else {
                     let line = self.in_line(world);
@@ -54,7 +58,11 @@ impl Rules<'_> {
             Kind::MoveInLine => world.at_mut(who).ticket = command.n,
             Kind::TakeSeat => world.at_mut(who).seated = true,
             Kind::LeaveLine | Kind::DropSeat => {
-                self.leave_line(world, who);
+                if command.kind == Kind::LeaveLine {
+                    world.at_mut(who).in_line = false;
+                } else {
+                    world.at_mut(who).seated = false;
+                }
                 if command.n == 1 {
                     self.deliver(world, who, Message::new(Kind::Unsubscribed, who));
                 }
@@ -154,7 +162,7 @@ impl Rules<'_> {
         world.acquires.iter().filter(|acquire| acquire.in_line).count() as u8
     }
 
-    /// Ends the subscription to the line, or to the seats. No acquire has both.
+    /// Ends the subscriptions to the line and to the seats.
     pub fn leave_line(&self, world: &mut World, who: u8) {
         let acquire = world.at_mut(who);
         acquire.seated = false;

@@ -27,7 +27,7 @@
 //! `cases::the_reduction_does_not_change_the_result` and the mutants compare the search with and
 //! without the reduction.
 
-use portalock::protocol::{Phase, Stop, hold};
+use portalock::protocol::{Audience, LineAtJoin, Phase, Stop, hold};
 
 use crate::book::{Book, DEAD, Effect, GONE, OUT_OF_TIME, REJOIN, Reaction, Stimulus, UNSTARTED};
 use crate::case::Case;
@@ -468,13 +468,25 @@ impl<'a> Rules<'a> {
 
     fn carry_out(&self, world: &mut World, who: u8, effect: Effect) -> Result<(), Violation> {
         match effect {
-            Effect::Join { seated, counts } => {
+            Effect::Join { seated, count, line } => {
                 // The contender comes back. Messages that are on their way belong to the time
                 // before.
                 self.age(world, who);
-                self.write_to(world, who, Kind::Subscribe, u8::from(seated));
-                if counts {
-                    self.write(world, who, &[Kind::CountJoin]);
+                let subscribe = Message::new(Kind::Subscribe, who).count(seated.into());
+                world
+                    .at_mut(who)
+                    .commands
+                    .push(subscribe.beside((line == LineAtJoin::Keep).into()));
+                if let Some(audience) = count {
+                    self.write_to(
+                        world,
+                        who,
+                        Kind::CountJoin,
+                        (audience == Audience::Writers).into(),
+                    );
+                }
+                if line == LineAtJoin::Leave {
+                    self.write(world, who, &[Kind::LeaveLine]);
                 }
             }
             Effect::Count => self.write(world, who, &[Kind::Count]),
@@ -487,22 +499,23 @@ impl<'a> Rules<'a> {
             Effect::Kill(whom) => {
                 world.at_mut(who).commands.push(Message::new(Kind::Kill, whom));
             }
-            Effect::Ask { first, keeps, kind } => {
-                if !first {
-                    self.age(world, who);
-                    self.write_to(world, who, Kind::SubscribeReply, u8::from(keeps));
-                }
-                self.ask(world, who, kind);
+            Effect::OpenResponse => {
+                self.age(world, who);
+                self.write(world, who, &[Kind::SubscribeReply]);
             }
+            Effect::Ask { drops, kind } => self.ask(world, who, kind, drops),
             Effect::Answer { to, stale, state } => {
                 let answer = Message::new(Kind::Answer, to).stale(stale).count(state);
                 self.answer(world, who, answer.third(self.id_code(world, who)));
             }
             Effect::Granted => return self.granted(world, who),
-            Effect::Leave { known, keeps_seat } => {
+            Effect::Leave { known, keeps_seat, keeps_line } => {
                 self.is_out(world, who);
                 world.at_mut(who).has_left = true;
                 self.write(world, who, &[Kind::Unsubscribe]);
+                if keeps_line {
+                    self.write(world, who, &[Kind::EnterLine]);
+                }
                 if known {
                     self.write_with_id(world, who, Kind::PublishLeft);
                 }
@@ -538,9 +551,10 @@ impl<'a> Rules<'a> {
         self.book.facts(world.at(who).actor).id_code
     }
 
-    fn ask(&self, world: &mut World, who: u8, kind: Kind) {
+    fn ask(&self, world: &mut World, who: u8, kind: Kind, drops: bool) {
+        let ping = Message::new(kind, who).beside(drops.into()).third(self.id_code(world, who));
         world.at_mut(who).owed = u8::MAX;
-        self.write_with_id(world, who, kind);
+        world.at_mut(who).commands.push(ping);
         if kind == Kind::Publish {
             self.write(world, who, &[Kind::CountAsk]);
         }

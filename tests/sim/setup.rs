@@ -240,7 +240,6 @@ impl Setup {
             Settings::new(names[role.lock].clone(), &options, span(self.answer_timeout));
         settings.timeouts = self.timeouts(actor);
         settings.step = span(self.step);
-        settings.mutant = self.mutant;
         settings.timing.channel_waiters = self.channel_waiters;
         if self.varies_options {
             settings.timing.check_interval += Duration::from_micros(actor as u64);

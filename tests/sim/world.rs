@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use portalock::protocol::Names;
+use portalock::protocol::{MutantSwitch, Names};
 use portalock::simulation::ClientListCache;
 
 use crate::agenda::{Agenda, Event, MS, Moment, SECOND};
@@ -65,6 +65,7 @@ pub struct World {
     pub beliefs: Vec<Belief>,
     pub stats: Stats,
     trace: Option<Box<dyn FnMut(String)>>,
+    switch: MutantSwitch,
 }
 
 /// The result of a run.
@@ -83,6 +84,7 @@ pub struct Outcome {
 
 impl World {
     pub fn new(setup: Setup, mut dice: Dice) -> Self {
+        let switch = MutantSwitch::new(setup.mutant);
         let padding = "x".repeat(setup.name_padding);
         let names = |n| {
             Arc::new(
@@ -106,6 +108,7 @@ impl World {
         node.lists = setup.lists;
         node.miscounts.clone_from(&setup.miscounts);
         Self {
+            switch,
             now: 0,
             server_clock: Clock::draw(&mut dice, setup.drifts),
             agenda: Agenda::default(),
@@ -190,6 +193,7 @@ impl World {
     }
 
     pub fn step(&mut self) {
+        assert!(self.switch.is_in_force(), "another world has switched the mutant");
         let (at, event) = self.agenda.next().expect("the next check is always on the agenda");
         debug_assert!(at >= self.now, "the agenda must be in order of time");
         self.now = at;

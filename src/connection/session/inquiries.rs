@@ -10,13 +10,11 @@ use std::time::Instant;
 use crate::base::error::{Error, Result};
 use crate::protocol::Names;
 use crate::redis::resp::{
-    Answer, ChannelList, Commands, Holders, OfferNews, OfferStep, Owner, Reply, offer_channel,
+    Answer, ChannelList, Commands, Holders, OfferNews, OfferStep, Owner, Reply, Sender,
+    offer_channel,
 };
 use crate::redis::server::{Lane, Priority, RespStream};
 use crate::redis::transport::Transport;
-
-/// The first serial number of an inquiry. Memberships have lower ones.
-const SERIALS: u64 = 1 << 63;
 
 /// What a semaphore asks.
 pub enum Question {
@@ -158,7 +156,8 @@ impl Inquiries {
         // questions, or the queue would grow without limit.
         if self.open.len() > 2 * self.fewest_open {
             self.open.retain(|serial, open| {
-                open.is_wanted() || !stream.withdraw(&open.lane, open.priority, *serial)
+                open.is_wanted()
+                    || !stream.withdraw(&open.lane, open.priority, Sender::Inquiry(*serial))
             });
             self.fewest_open = self.open.len();
         }
@@ -167,8 +166,9 @@ impl Inquiries {
     fn send<T: Transport>(&mut self, inquiry: Inquiry, stream: &mut RespStream<T>, now: Instant) {
         let Inquiry { gate, question, inquirer } = inquiry;
         self.latest += 1;
-        let (serial, priority) = (SERIALS + self.latest, question.priority());
-        let lane = Lane::Inquiry(question.ticket().unwrap_or(serial));
+        let serial = self.latest;
+        let priority = question.priority();
+        let lane = question.ticket().map_or(Lane::Inquiry(serial), Lane::Ticket);
         let mut commands = Commands::of(&gate);
         let read: fn(Vec<bool>, Vec<Reply>) -> Response = match question {
             Question::Count { channels, keys, .. } => {
@@ -212,7 +212,8 @@ impl Inquiries {
             serial,
             OpenInquiry { lane: lane.clone(), priority, inquirer, owed, answers, read },
         );
-        stream.queue_in(lane, priority, &mut commands, now, Some(&Owner { names: gate, serial }));
+        let owner = Owner { sender: Sender::Inquiry(serial), ..Owner::of_lock(gate) };
+        stream.queue_in(lane, priority, &mut commands, now, Some(&owner));
     }
 
     /// Notes that the server has answered any command of the connection.
@@ -220,19 +221,14 @@ impl Inquiries {
         self.answered.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether a reply for this owner belongs to an inquiry.
-    pub(super) fn owns(owner: &Owner) -> bool {
-        owner.serial >= SERIALS
-    }
-
-    pub(super) fn answered(&mut self, owner: &Owner, answer: Result<Answer>) {
+    pub(super) fn answered(&mut self, serial: u64, answer: Result<Answer>) {
         // The inquiry may be finished already: in a cluster, a refused unsubscribe has two replies.
-        let Some(open) = self.open.get_mut(&owner.serial) else { return };
+        let Some(open) = self.open.get_mut(&serial) else { return };
         open.answers.push(answer);
         if open.answers.len() < open.owed {
             return;
         }
-        let Some(open) = self.open.remove(&owner.serial) else { return };
+        let Some(open) = self.open.remove(&serial) else { return };
         self.fewest_open = self.fewest_open.min(self.open.len());
         if let Some(inquirer) = open.inquirer.as_ref().and_then(Weak::upgrade) {
             inquirer.hear(open.response().unwrap_or_else(Response::Refused));

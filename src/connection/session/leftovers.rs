@@ -7,56 +7,50 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::base::error::Error;
 use crate::protocol::{Mode, Name, Names};
-use crate::redis::resp::{Commands, Owner, RefusedLeave};
+use crate::redis::resp::{Commands, Owner, Party, RefusedLeave, Sender};
 use crate::redis::server::{Priority, RespStream};
 use crate::redis::transport::Transport;
 
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
-/// The sender's number (`Owner::serial`) on the commands that repeat a refused leave, by which
-/// their replies find their way back to this module. Memberships have higher numbers.
-const SERIAL: u64 = 1;
 
 #[derive(Default)]
 pub(super) struct Leftovers {
     /// The leftovers of each lock, by its lock channel.
-    locks: BTreeMap<Box<str>, Leftover>,
+    locks: BTreeMap<(Box<str>, Party), Leftover>,
     repeat_at: Option<Instant>,
 }
 
 struct Leftover {
-    names: Arc<Names>,
+    owner: Owner,
     why: Error,
-    /// The channels that the next try to `UNSUBSCRIBE` has to name. `awaiting` has the serial
-    /// numbers of the memberships that wait for that try to succeed.
+    /// The channels that the next try to `UNSUBSCRIBE` has to name. `awaiting` has the
+    /// memberships that wait for that try to succeed.
     channels: BTreeSet<String>,
-    awaiting: Vec<u64>,
-    /// While the refused leave is being repeated and has no reply: the serial numbers of the
+    awaiting: Vec<Sender>,
+    /// While the refused leave is being repeated and has no reply: the
     /// memberships that wait for that reply. Otherwise `None`.
-    in_flight: Option<Vec<u64>>,
+    in_flight: Option<Vec<Sender>>,
 }
 
 impl Leftovers {
-    /// Whether the command with this `owner` is an `UNSUBSCRIBE` that `repeat` has sent, and not a
-    /// command of a membership.
-    pub(super) fn owns(owner: &Owner) -> bool {
-        owner.serial == SERIAL
-    }
-
     /// The error with which the server has refused to end this lock's subscriptions. `None` if no
     /// such subscriptions are left.
-    pub(super) fn refusal_of(&self, names: &Names) -> Option<&Error> {
-        self.locks.get(key_of(names)).map(|leftover| &leftover.why)
+    pub(super) fn refusal_of(&self, names: &Names, party: Party) -> Option<&Error> {
+        // Every join asks, and a key costs an allocation.
+        if self.locks.is_empty() {
+            return None;
+        }
+        self.locks.get(&(names.channel().into(), party)).map(|leftover| &leftover.why)
     }
 
     pub(super) fn add(&mut self, leave: &RefusedLeave, now: Instant) {
         let names = &leave.owner.names;
-        let leftover = self.locks.entry(key_of(names).into()).or_insert_with(|| Leftover {
-            names: names.clone(),
+        let leftover = self.locks.entry(key_of(&leave.owner)).or_insert_with(|| Leftover {
+            owner: Owner { sender: Sender::Leftovers, ..leave.owner.clone() },
             why: leave.why.clone(),
             channels: BTreeSet::new(),
             awaiting: Vec::new(),
@@ -71,10 +65,10 @@ impl Leftovers {
             let modes = [Mode::Shared, Mode::Exclusive];
             leftover.channels.extend(modes.map(|mode| names.mode_channel(mode).to_string()));
         }
-        if Self::owns(&leave.owner) {
+        if leave.owner.sender == Sender::Leftovers {
             leftover.awaiting.extend(leftover.in_flight.take().unwrap_or_default());
         } else if leave.is_awaited {
-            leftover.awaiting.push(leave.owner.serial);
+            leftover.awaiting.push(leave.owner.sender);
         }
         self.repeat_at.get_or_insert(now + REPEAT_AFTER);
     }
@@ -89,34 +83,31 @@ impl Leftovers {
             return;
         }
         for leftover in self.locks.values_mut().filter(|leftover| leftover.in_flight.is_none()) {
-            let mut commands = Commands::of(&leftover.names);
+            let mut commands = Commands::of(&leftover.owner.names);
             let channels = take(&mut leftover.channels);
             let mut channels = Vec::from_iter(channels.iter().map(Name::from));
-            leftover.names.put_lock_channel_last(&mut channels);
+            leftover.owner.names.put_lock_channel_last(&mut channels);
             commands.leave_line(&channels, true);
             leftover.in_flight = Some(take(&mut leftover.awaiting));
-            let owner = Owner { names: leftover.names.clone(), serial: SERIAL };
-            stream.queue_as(Priority::Poll, &mut commands, now, &owner);
+            stream.queue_as(Priority::Poll, &mut commands, now, &leftover.owner);
         }
     }
 
     /// Notes that the server has accepted an unsubscribe for this lock, which was sent again after
-    /// a refusal. Returns the serial numbers of the memberships that have waited for this
-    /// confirmation.
-    pub(super) fn left(&mut self, names: &Names, now: Instant) -> Vec<u64> {
-        let Some(leftover) = self.locks.get_mut(key_of(names)) else { return Vec::new() };
-        let serials = leftover.in_flight.take().unwrap_or_default();
+    /// a refusal. Returns the memberships that have waited for this confirmation.
+    pub(super) fn left(&mut self, owner: &Owner, now: Instant) -> Vec<Sender> {
+        let key = key_of(owner);
+        let Some(leftover) = self.locks.get_mut(&key) else { return Vec::new() };
+        let memberships = leftover.in_flight.take().unwrap_or_default();
         if leftover.channels.is_empty() {
-            self.locks.remove(key_of(names));
+            self.locks.remove(&key);
         } else {
             self.repeat_at.get_or_insert(now);
         }
-        serials
+        memberships
     }
 }
 
-/// Keeps the leaves of a scout apart from those of its lock's members. No lock has the name of an
-/// events channel.
-fn key_of(names: &Names) -> &str {
-    if names.is_of_scout() { names.events() } else { names.channel() }
+fn key_of(owner: &Owner) -> (Box<str>, Party) {
+    (owner.names.channel().into(), owner.party)
 }

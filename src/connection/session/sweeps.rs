@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::protocol::Suspect;
+use crate::protocol::{Allowance, Suspect};
 
 /// The rate limit for sweeps, which count presence channels to see which shared connections are
 /// members of a lock. A client may count one channel in this time, on average. That costs the
@@ -19,7 +19,7 @@ const MOST_FINDS: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Sweeps {
-    spent_until: Option<Instant>,
+    allowance: Allowance<Instant>,
     /// The shared connections that earlier searches ("sweeps") have found to be members of a lock,
     /// the latest first. A waiter that the rate limit keeps from checking all connections checks
     /// only these.
@@ -30,16 +30,12 @@ pub(super) struct Sweeps {
 }
 
 impl Sweeps {
-    fn has_room(&self, now: Instant) -> bool {
-        self.spent_until.is_none_or(|at| at <= now + BURST)
-    }
-
     /// Whether a waiter should try again after the rate limit has refused its sweep (a search for a
     /// lock's members among all shared connections). It should if the limit allows a sweep again,
     /// or if other waiters' sweeps have found new connections to check. `refused_at` is the value
     /// of `revision` at the refusal.
     pub(super) fn is_worth_a_try(&self, refused_at: u64, now: Instant) -> bool {
-        self.revision != refused_at || self.has_room(now)
+        self.revision != refused_at || self.allowance.has_room(BURST, now)
     }
 
     /// Asks the rate limit for a sweep: a search for a lock's members that counts one presence
@@ -47,11 +43,11 @@ impl Sweeps {
     /// Otherwise returns the shared connections that earlier sweeps have found, with the revision
     /// of that list, and the waiter checks only those.
     pub(super) fn book(&mut self, channels: usize, now: Instant) -> Option<(u64, Vec<Suspect>)> {
-        if channels > MOST_FINDS && !self.has_room(now) {
+        if channels > MOST_FINDS && !self.allowance.has_room(BURST, now) {
             return Some((self.revision, self.finds.iter().copied().collect()));
         }
         let cost = PER_CHANNEL * channels.saturating_sub(MOST_FINDS) as u32;
-        self.spent_until = Some(self.spent_until.map_or(now, |at| at.max(now)) + cost);
+        self.allowance.spend(cost, now);
         None
     }
 

@@ -2,11 +2,11 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
 use crate::base::random::{fill, unique_id};
+use crate::base::unix_time::unix_time;
 use crate::lock::state::Arrival;
 
 /// How many numbers to get from the system at once.
@@ -17,7 +17,7 @@ const BLOCK: usize = 64;
 static UNUSED: PerProcess<Mutex<Vec<u64>>> = PerProcess::new();
 
 pub(super) fn clock() -> Arrival {
-    Arrival::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+    Arrival::of(unix_time())
 }
 
 /// The time of day. Always later than all earlier results in this process, even if the clock was

@@ -117,7 +117,8 @@ pub enum Stop {
     Cancel,
 }
 
-/// What the caller has to do.
+/// What the caller has to do, in the order of the outputs. Each says all that has to be sent. The
+/// caller adds only who the contender is: its id, mode, ticket and connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
     /// Join the lock channel. In one pipeline: name the connection, subscribe to the lock channel,
@@ -128,9 +129,15 @@ pub enum Output {
         number: u32,
         /// Whether to subscribe to the seats, too.
         seated: bool,
+        /// Which members to count. `None` if a ping follows at once, which counts them itself.
+        count: Option<Audience>,
+        /// What becomes of the subscriptions in the line.
+        line: LineAtJoin,
     },
+    /// Send the contender's id to the next waiter in the line, which then joins with a higher one.
+    TellSuccessor,
     /// Take a seat, by subscribing to the channel whose subscribers count as seated.
-    /// [`Leave`](Output::Leave) ends that subscription, unless the contender only backs off.
+    /// [`Leave`](Output::Leave) ends that subscription.
     TakeSeat,
     /// Unsubscribe from the seats, after the contender has backed off.
     DropSeat {
@@ -143,6 +150,9 @@ pub enum Output {
     LeaveForLine {
         /// Whether other members may know the contender. Then publish the `left` event, too.
         known: bool,
+        /// Whether to subscribe to the line again in the same pipeline, so that no call skips a
+        /// visitor.
+        keeps_line: bool,
     },
     /// Draw a ticket.
     DrawTicket,
@@ -162,15 +172,22 @@ pub enum Output {
     },
     /// Call the first waiter in the line if a seat is free, in one step.
     Call(Call),
-    /// Ask the members on the lock channel for a sign of life, as an observer does. The answers
-    /// come to the channel of the own ticket.
-    AskAlive,
+    /// Ask the members on the lock channel for a sign of life, as an observer does.
+    AskAlive {
+        /// Which members have to answer.
+        audience: Audience,
+        /// The own ticket, or a block of tickets. The answers come to its channel.
+        answers_to: Ticket,
+    },
     /// Subscribe to the response channel with this token, and ping the lock channel as an observer
     /// does.
     AskHolder(u128),
     /// Unsubscribe from the response channel with this token. [`AskHolder`](Self::AskHolder) has
     /// subscribed to it, to learn whether the lock is held without joining.
     StopAskingHolder(u128),
+    /// Subscribe to the response channel of the ping with this number, which follows. The join has
+    /// subscribed to that of its first ping.
+    OpenResponse(u32),
     /// Publish a ping, and count its receivers.
     Ask {
         /// The number of the ping. Each ping has its own response channel
@@ -178,11 +195,10 @@ pub enum Output {
         number: u32,
         /// Whether to count and publish in one step ([`Count::Exact`]).
         exact: bool,
-        /// Whether to subscribe to the ping's response channel just before publishing the ping.
-        /// `false` if the join has already subscribed to it.
-        subscribe: bool,
+        /// Whether the ping says that its sender leaves soon, so that others do not rely on it.
+        is_brief: bool,
         /// The numbers of earlier pings whose answers are no longer needed. Unsubscribe from their
-        /// response channels after the subscription for this ping.
+        /// response channels after this ping.
         drop: Vec<u32>,
         /// Which members have to answer the ping, and are counted. With [`Audience::Writers`], the
         /// server always counts and publishes in one step.
@@ -210,9 +226,8 @@ pub enum Output {
     /// Ask for the number of subscribers of the lock channel. With [`Audience::Writers`] the other
     /// readers are not counted.
     Count(Audience),
-    /// Count the waiters that are backing off, so that foreign members get their turn at the lock
-    /// ([`Contender::gives_turn`](super::Contender::gives_turn)). If there are any, that turn is
-    /// still going on.
+    /// Count the waiters that are backing off, so that foreign members get their turn at the lock.
+    /// If there are any, that turn is still going on.
     LookForTurn,
     /// Answer a ping.
     Pong {
@@ -220,6 +235,8 @@ pub enum Output {
         to: ReplyTo,
         /// The answer.
         answer: PongState,
+        /// Where the contender is.
+        from: Whereabouts,
     },
     /// The contender holds the lock from now on.
     Granted,
@@ -252,7 +269,15 @@ pub enum Output {
     },
     /// Leave the lock channel. In one pipeline: unsubscribe from all channels, publish the `left`
     /// event, and clear the name of the connection.
-    Leave,
+    Leave {
+        /// `false` for a scout, which no member knows. It publishes no event.
+        known: bool,
+        /// Whether a writer that backs off subscribes to the seats again.
+        keeps_seat: bool,
+        /// Whether to subscribe to [`Names::turn`](crate::protocol::Names::turn) until the next
+        /// join, so that newcomers see the turn of the foreign members.
+        marks_turn: bool,
+    },
     /// The waiters back off for a while (a "turn"), so that foreign members can get the lock. The
     /// next acquire of this lock object has to wait until the turn ends. For a while after that, it
     /// has to use [`expecting_turn`](super::Contender::expecting_turn), which checks for a further
@@ -269,6 +294,28 @@ pub enum Output {
     /// The server has ended the subscription, or its replies make no sense for a subscribed member.
     /// Do not use the connection any more. If the lock was held, it is lost.
     Broken(&'static str),
+}
+
+/// What a join does with the subscriptions in the line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum LineAtJoin {
+    /// There are none.
+    Outside,
+    /// A visitor subscribes to the line together with the lock channel, and so keeps its place.
+    Keep,
+    /// A called waiter ends them once it has its seat.
+    Leave,
+}
+
+/// Where a contender is when it answers a ping.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Whereabouts {
+    /// It is on the lock channel, or leaving it.
+    Channel,
+    /// It is on the lock channel, and has a place in the line.
+    Visit,
+    /// It waits in the line, where only observers ask.
+    Line,
 }
 
 /// The stage of an acquire.

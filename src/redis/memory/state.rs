@@ -6,7 +6,6 @@ use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use redis::Parser;
 
@@ -15,6 +14,7 @@ use super::frame::{self, Frame, bulk};
 use super::pings::run_ping;
 use super::reservations::Reservations;
 use crate::base::glob;
+use crate::base::unix_time::unix_time;
 use crate::redis::reservations::PERIOD;
 use crate::redis::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK, DRAW_TICKET};
 use crate::redis::transport::OwnSocket;
@@ -323,10 +323,6 @@ impl Session {
         self.out.drain(..sent);
         Ok(())
     }
-}
-
-fn unix_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 fn hello(id: u64) -> Frame {

@@ -8,10 +8,7 @@ use crate::protocol::Names;
 
 /// Puts the lock's name into the missing rule, if the error names one.
 pub(crate) fn of_lock(error: Error, names: &Names) -> Error {
-    let Some(at) = error.message().rfind("(missing rule: ") else { return error };
-    let (words, rules) = error.message().split_at(at);
-    let text = format!("{words}{}", rule::for_lock(rules, names));
-    Error::new(error.status(), text).caused_by(error.cause())
+    error.map_missing_rule(|rules| rule::for_lock(rules, names))
 }
 
 /// The error for a sentinel that is asked about locks.
@@ -29,13 +26,14 @@ pub(super) fn of_command(
     names: &'static str,
     in_cluster: bool,
 ) -> Error {
-    let missing = |rule| refusal.missing_rule(rule::in_topology(rule, in_cluster));
+    let lacking =
+        |rule| refusal.with_remedy(refusal.error(""), rule::in_topology(rule, in_cluster));
     match refusal.reason {
         Reason::Moved if !in_cluster => {
             refusal.error("; it is a cluster node: use redis-cluster://")
         }
-        Reason::Forbidden(Lacks::Name) => refusal.error(&missing(names)),
-        _ => refusal.error(&missing(command)),
+        Reason::Forbidden(Lacks::Name) => lacking(names),
+        _ => lacking(command),
     }
 }
 
@@ -81,8 +79,11 @@ pub(super) fn of_login(
     if status == Status::Auth && lacks_password {
         text.push_str(" (the URL has a user, but no password)");
     }
-    text.extend(rule.map(|rule| refusal.missing_rule(rule)));
-    Error::new(status, text).caused_by(refusal.reason.cause())
+    let error = Error::new(status, text).caused_by(refusal.reason.cause());
+    match rule {
+        Some(rule) => refusal.with_remedy(error, rule),
+        None => error,
+    }
 }
 
 /// The error for a script that uses `named_errors.lua`, so that its refusal names the command that
@@ -94,22 +95,33 @@ pub(crate) fn of_script(
     in_cluster: bool,
 ) -> Error {
     let (text, command) = refusal.split_command();
-    let denied = |rule: &str| (Status::Denied, format!(" (missing rule: {rule})"));
-    let (status, hint) = match (refusal.reason, command) {
+    let error =
+        |status, hint: &str| Error::new(status, format!("the server refuses {what}: {text}{hint}"));
+    let lacking = |rule: &str| error(Status::Denied, "").lacking(rule);
+    match (refusal.reason, command) {
         (Reason::Forbidden(lacks) | Reason::ForbiddenInScript(lacks), command) => {
             match (lacks, command) {
-                (Lacks::Name, _) => denied(rule::in_topology(keys, in_cluster)),
-                (Lacks::Database, _) => (Status::Denied, format!("; {}", rule::OTHER_DATABASE)),
-                (Lacks::Command, Some(command)) => denied(&format!("+{command}")),
-                (Lacks::Command, None) => denied(rule::SCRIPT),
+                (Lacks::Name, _) => lacking(rule::in_topology(keys, in_cluster)),
+                (Lacks::Database, _) => {
+                    error(Status::Denied, &format!("; {}", rule::OTHER_DATABASE))
+                }
+                (Lacks::Command, Some(command)) => lacking(&format!("+{command}")),
+                (Lacks::Command, None) => lacking(rule::SCRIPT),
             }
         }
         // The slot is being moved. The next attempt asks the cluster anew.
-        (Reason::KeyNotLocal, _) if in_cluster => (Status::Disconnected, String::new()),
+        (Reason::KeyNotLocal, _) if in_cluster => error(Status::Disconnected, ""),
         (reason, Some(command)) if !reason.is_passing() => {
-            (Status::Unsupported, format!(" (at {} in a script)", command.to_uppercase()))
+            error(Status::Unsupported, &format!(" (at {} in a script)", command.to_uppercase()))
         }
-        (reason, _) => (reason.status(), String::new()),
-    };
-    Error::new(status, format!("the server refuses {what}: {text}{hint}"))
+        (reason, _) => error(reason.status(), ""),
+    }
+}
+
+#[test]
+fn only_the_missing_rule_gets_the_name_of_the_lock() {
+    let names = Names::new("jobs").unwrap();
+    let words = Error::new(Status::Denied, "user (missing rule: NAME) may not");
+    assert_eq!(of_lock(words.clone(), &names), words);
+    assert_eq!(of_lock(words.clone().lacking(rule::CHANNELS), &names), words.lacking("&jobs*"));
 }

@@ -70,13 +70,41 @@ pub(crate) struct RefusedLeave {
     pub(crate) why: Error,
 }
 
-/// Identifies who sent a batch of commands on a connection that several locks share: the lock by
-/// its names, and its contender by the serial number.
+/// Identifies who sent a batch of commands on a connection that several locks share.
 #[derive(Clone, Debug)]
 pub(crate) struct Owner {
     pub(crate) names: Arc<Names>,
-    /// A number that no other sender on this connection has.
-    pub(crate) serial: u64,
+    pub(crate) party: Party,
+    pub(crate) sender: Sender,
+}
+
+impl Owner {
+    /// For commands about a lock whose replies no membership needs.
+    pub(crate) fn of_lock(names: Arc<Names>) -> Self {
+        Self { names, party: Party::Members, sender: Sender::Unnumbered }
+    }
+}
+
+/// A scout shares no subscription with the members of its lock. So a connection keeps the two apart:
+/// a scout neither waits for a request nor takes over its grant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Party {
+    /// The requests of the program.
+    #[default]
+    Members,
+    /// The scouts of the client.
+    Scouts,
+}
+
+/// Who gets the replies. No two senders of one kind on a connection have the same number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sender {
+    /// The connection reads the replies itself, or has only one user.
+    Unnumbered,
+    Membership(u64),
+    /// The repetition of a leave that the server has refused.
+    Leftovers,
+    Inquiry(u64),
 }
 
 impl Frame {

@@ -205,13 +205,15 @@ impl Refusal {
         }
     }
 
-    /// The end of a message that names this ACL rule as missing. Empty if the refusal has another
-    /// reason.
-    pub(crate) fn missing_rule(&self, rule: &str) -> String {
+    /// Adds to an error that this ACL rule is missing, unless the refusal has another reason.
+    pub(crate) fn with_remedy(&self, error: Error, rule: &str) -> Error {
         match self.reason {
-            Reason::Forbidden(Lacks::Database) => format!("; {}", rule::OTHER_DATABASE),
-            Reason::Forbidden(_) => format!(" (missing rule: {rule})"),
-            _ => String::new(),
+            Reason::Forbidden(Lacks::Database) => {
+                let text = format!("{error}; {}", rule::OTHER_DATABASE);
+                Error::new(error.status(), text).caused_by(error.cause())
+            }
+            Reason::Forbidden(_) => error.lacking(rule),
+            _ => error,
         }
     }
 

@@ -200,13 +200,14 @@ fn other_node(id: &str) -> Error {
 }
 
 fn no_id(reply: &Value) -> Error {
+    let what = "the URL parameter cluster_node cannot be verified";
     let (status, why) = match Refusal::of(reply) {
         Some(refusal) => match refusal.reason {
-            Reason::Forbidden(_) => (Status::Denied, format!("missing rule: {}", rule::NODE_ID)),
+            Reason::Forbidden(_) => return Error::new(Status::Denied, what).lacking(rule::NODE_ID),
             _ if refusal.is_generic() => (Status::Unsupported, refusal.to_string()),
             _ => (Status::Server, refusal.to_string()),
         },
         None => (Status::Unsupported, "a reply without an id".to_owned()),
     };
-    Error::new(status, format!("the URL parameter cluster_node cannot be verified ({why})"))
+    Error::new(status, format!("{what} ({why})"))
 }

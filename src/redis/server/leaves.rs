@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use redis::Value;
 
-use crate::redis::resp::{Commands, Expect, Owner, Reason, Refusal, text_of, writer};
+use crate::redis::resp::{Commands, Expect, Owner, Party, Reason, Refusal, text_of, writer};
 
 #[derive(Default)]
 pub(super) struct Leaves {
@@ -117,5 +117,5 @@ pub(super) fn is_brief(refusal: &Refusal) -> bool {
 fn is_repeated(refusal: &Refusal, owner: &Owner) -> bool {
     // A node without the slot has ended the subscriptions by itself.
     let has_ended = matches!(refusal.reason, Reason::Moved | Reason::SlotUnserved);
-    is_brief(refusal) || owner.names.is_of_scout() && !has_ended
+    is_brief(refusal) || owner.party == Party::Scouts && !has_ended
 }

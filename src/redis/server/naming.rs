@@ -36,8 +36,8 @@ impl Naming {
             (Expect::KeysChecked(_), Some(refusal), Self::Refused(why))
                 if is_forbidden(refusal) =>
             {
-                let text = format!("the server says: {why} (missing rule: {})", rule::NAME);
-                return Err(Error::new(Status::Denied, text));
+                let text = format!("the server says: {why}");
+                return Err(Error::new(Status::Denied, text).lacking(rule::NAME));
             }
             (Expect::KeysChecked(_) | Expect::Claimed { .. }, _, Self::Refused(why)) => warn(why),
             _ => {}

@@ -59,7 +59,7 @@ impl<T: Transport> CommandSocket<T> {
         let steps = commands.steps();
         let last = steps.len() - 1;
         for (number, (side, step)) in steps.into_iter().enumerate() {
-            if matches!(lane, Lane::Inquiry(_)) && side == Side::Rest {
+            if matches!(lane, Lane::Inquiry(_) | Lane::Ticket(_)) && side == Side::Rest {
                 wave = self.waves.len() - 1;
             }
             wave += usize::from(self.side_of(wave) != side);

@@ -92,7 +92,6 @@ pub struct Plan {
     pub shares: bool,
     /// Whether the server refuses the connections of scouts, as at its `maxclients`.
     pub is_full: bool,
-    /// A fault of the scouts.
     pub mutant: Option<Mutant>,
     pub engine: Engine,
 }

@@ -361,8 +361,7 @@ impl Parts for Composite<'_> {
         let now = self.now();
         for mission in self.world.hosts[host].scouts.ask(errands, occasion, now) {
             let mode = mission.errand.mode;
-            let mut settings = Settings::of_scout(Arc::new(mission), span(2 * SESSION));
-            settings.mutant = self.world.plan.mutant;
+            let settings = Settings::of_scout(Arc::new(mission), span(2 * SESSION));
             let part = self.world.parts.len();
             self.world.parts.push(Part::new(self.thread, settings, mode));
             let job = self.world.begin_acquire(part, Wait::Forever).unwrap();

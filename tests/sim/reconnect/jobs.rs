@@ -77,7 +77,6 @@ impl Thread {
         let mut settings =
             Settings::new(Arc::new(Names::new(LOCK).unwrap()), &options, span(2 * TIMEOUT));
         settings.timeouts = setting.timeouts();
-        settings.mutant = plan.mutant();
         settings.timing.channel_waiters = 2;
         Self {
             machine: Machine::new(settings),
@@ -180,7 +179,7 @@ impl World {
         })
         .expect("the lock object is not in use");
         let thread = self.thread(actor);
-        thread.attempt = AttemptId { hold, number: 0 };
+        thread.attempt = AttemptId { hold, ..AttemptId::default() };
         thread.mode = mode;
         let closes_in =
             if self.varies(8) { self.dice.skewed(1, 1_000) * MS } else { Moment::MAX / 2 };

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use portalock::protocol::Mutant;
+use portalock::protocol::{Mutant, MutantSwitch};
 use portalock::simulation::{MaxPause, Topology, VOUCHES_FOR};
 
 use super::maintenance::{self, HOLDER, NEWCOMER, SEEDS};
@@ -18,7 +18,8 @@ const GRANT_WITHIN: Moment = MAX_PAUSE * SECOND + 1_500 * MS;
 
 /// Gives a host the parameter, and the default session that follows from it.
 fn set_max_pause(plan: &mut Plan, host: usize, seconds: u64) {
-    let max_pause = MaxPause::new(Duration::from_secs(seconds), plan.mutant().into());
+    let _switch = MutantSwitch::new(plan.mutant());
+    let max_pause = MaxPause::new(Duration::from_secs(seconds));
     plan.hosts[host].max_pause = seconds;
     plan.hosts[host].timeout = max_pause.default_session(span(GRACE)).as_micros() as Moment;
 }

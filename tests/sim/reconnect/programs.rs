@@ -126,8 +126,7 @@ impl Process {
 }
 
 fn votes(plan: &Plan, setting: Setting) -> SentinelVotes {
-    let mut votes =
-        SentinelVotes::new(plan.sentinels - setting.unlisted, false, plan.mutant().into());
+    let mut votes = SentinelVotes::new(plan.sentinels - setting.unlisted, false);
     if setting.max_pause > 0 {
         votes.insist_on_majority();
     }
@@ -290,7 +289,7 @@ impl World {
     pub fn remove(&mut self, orphan: &Orphan, master: usize) {
         let (mode, field, only) = match orphan {
             Orphan::Reservation(entry) => {
-                let term = entry.removable_in(self.plan.mutant().into());
+                let term = entry.removable_in();
                 (entry.mode, entry.id.to_string(), term.map(str::to_owned))
             }
             Orphan::Period { sender: id, .. } => {

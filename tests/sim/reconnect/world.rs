@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use portalock::protocol::Names;
+use portalock::protocol::{MutantSwitch, Names};
 use portalock::simulation::{Topology, clock_key};
 
 use super::judge::Judge;
@@ -40,12 +40,15 @@ pub struct World {
     /// The time of the latest failure.
     pub failed_at: Moment,
     next_fault: Moment,
+    switch: MutantSwitch,
 }
 
 impl World {
     pub fn new(plan: Plan) -> Self {
+        let switch = MutantSwitch::new(plan.mutant());
         let mut dice = plan.dice.clone();
         let mut world = Self {
+            switch,
             now: 0,
             masters: Masters::new(
                 Clock::draw(&mut dice, true),
@@ -91,6 +94,7 @@ impl World {
 
     /// Lets a millisecond pass.
     pub fn step(&mut self) {
+        assert!(self.switch.is_in_force(), "another world has switched the mutant");
         self.masters.advance(self.now);
         if !self.plan.faults.is_empty() && (self.next_fault..END).contains(&self.now) {
             self.next_fault = self.now + self.mishap();
@@ -162,7 +166,7 @@ impl World {
 
     /// Lets a client with another address start the clock of the present master, long ago.
     fn warm_up(&mut self) {
-        let key = clock_key("elsewhere:1", &Names::master_key(None), self.plan.mutant().into());
+        let key = clock_key("elsewhere:1", &Names::master_key(None));
         let master = self.masters.latest();
         let node = &mut self.masters.all[master].node;
         node.reservations

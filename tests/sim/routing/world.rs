@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portalock::protocol::{Mode, Mutant, Names};
+use portalock::protocol::{Mode, Mutant, MutantSwitch, Names};
 use portalock::simulation::{
     Address, Arrival, HoldId, Input, Job, Join, Machine, Need, Notice, Now, Release, Router,
     SentinelRoutes, Session, Settings, Topology,
@@ -62,28 +62,24 @@ pub struct World {
     connections: BTreeMap<usize, Connection>,
     /// The number of the latest acquire of all.
     holds: u64,
+    switch: MutantSwitch,
 }
 
 impl World {
     pub fn new(topology: Topology, seed: u64, mutant: Option<Mutant>) -> Self {
+        let switch = MutantSwitch::new(mutant);
         let (mut dice, clock) = (Dice::with_seed(seed), Clock::default());
         let router = match topology {
             Topology::Single => Router::for_server(location(0)),
             Topology::Sentinels => {
                 let (name, label) = ("main".to_owned(), "the master".to_owned());
-                Router::for_sentinels(SentinelRoutes::new(
-                    name,
-                    label,
-                    SENTINELS,
-                    false,
-                    mutant.into(),
-                ))
+                Router::for_sentinels(SentinelRoutes::new(name, label, SENTINELS, false))
             }
             Topology::Cluster => {
                 let mut seeds: Vec<_> = (0..MASTERS).map(location).collect();
                 dice.shuffle(&mut seeds);
                 seeds.truncate(1 + dice.index(MASTERS));
-                Router::for_cluster("the cluster".to_owned(), seeds, mutant.into())
+                Router::for_cluster("the cluster".to_owned(), seeds)
             }
         };
         let lock = |number| {
@@ -98,6 +94,7 @@ impl World {
             }
         };
         Self {
+            switch,
             now: 0,
             deployment: Deployment::new(dice.between(1, 4) * TICK),
             workers: Workers::new(router, clock),
@@ -179,6 +176,7 @@ impl World {
     }
 
     fn step(&mut self) {
+        assert!(self.switch.is_in_force(), "another world has switched the mutant");
         self.now += TICK;
         self.route();
         self.carry();

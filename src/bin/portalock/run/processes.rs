@@ -51,8 +51,8 @@ impl Processes {
         // List the processes before any gets the signal. A process that is then started to clean up
         // must not get it too.
         //
-        // An inner run passes other signals on by itself. But its job may have been stopped from
-        // here, and a second `SIGCONT` does no harm.
+        // An inner run passes signals on, so its job would get them twice. Only with `SIGCONT` does
+        // that do no harm, and a process that stayed stopped could not act on any other signal.
         let all =
             if signal == Signal::CONT { self.tree.all() } else { self.tree.without_inner_runs() };
         self.signal_command(signal);

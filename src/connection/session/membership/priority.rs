@@ -23,7 +23,10 @@ pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
         (Output::Pong { .. } | Output::Verify { .. }, _) => Priority::Vital,
         (_, Trigger::Start) => Priority::Join,
         (
-            Output::ListMembers | Output::Join { .. } | Output::Leave | Output::LeaveLine { .. },
+            Output::ListMembers
+            | Output::Join { .. }
+            | Output::Leave { .. }
+            | Output::LeaveLine { .. },
             _,
         ) => Priority::Urgent,
         // A reap scan repeats its notes and its search for members anyway, so these can wait. If

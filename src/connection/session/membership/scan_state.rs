@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use crate::base::backoff::Backoff;
-use crate::connection::session::list_cache::Demand;
+use crate::connection::session::list_cache::ListDemand;
 use crate::protocol::Suspect;
 use crate::protocol::client_list::{Account, Listed};
 
@@ -32,8 +32,11 @@ pub(super) struct Reaping {
     /// The suspects whose `CLIENT KILL` has no reply yet.
     pub(super) killed: VecDeque<Suspect>,
     pub(super) search: Search,
+    /// The beginning of a wait for a full list that has just ended, until the membership has given
+    /// that time back to the attempt.
+    pub(super) ended_wait: Option<Instant>,
     /// How often the attempt's time limit was extended by the time that it had waited for a full
-    /// list. That happens twice at most, because a reap scan needs at most two full lists.
+    /// list.
     pub(super) discounts: u8,
 }
 
@@ -65,7 +68,7 @@ pub(super) struct Search {
     /// worthwhile.
     pub(super) refused_sweep: Option<u64>,
     /// The waiter's request for a new full list, until the session passes it on to the list cache.
-    pub(super) demand: Option<Demand>,
+    pub(super) demand: Option<ListDemand>,
     /// How long the waiter waits before it asks for another full list. The time grows with each
     /// list that shows no new member, so that a subscriber that no list can identify does not cause
     /// a stream of them. `None` before the first list that the waiter has asked for, and again once

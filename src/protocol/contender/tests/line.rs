@@ -8,7 +8,13 @@ use crate::protocol::Counter;
 
 const OWN: Ticket = Ticket(80);
 const LEAVES: Output = Output::LeaveLine { confirm: false };
-const JOINS: Output = Output::Join { number: 1, seated: true };
+const JOINS: Output = takes_seat(LineAtJoin::Outside);
+const FOLLOWS_CALL: [Output; 2] = [Output::Unqueued, takes_seat(LineAtJoin::Leave)];
+const CHECKS: Output = Output::AskAlive { audience: ALL, answers_to: OWN };
+
+const fn takes_seat(line: LineAtJoin) -> Output {
+    Output::Join { number: 1, seated: true, count: None, line }
+}
 
 fn ms(count: u64) -> Time {
     Time::from_millis(count)
@@ -25,7 +31,11 @@ fn writer(timeout: Option<Time>) -> Bench {
 /// Returns a waiter in the line whose first call has no reply yet.
 pub(super) fn in_line(timeout: Option<Time>) -> Bench {
     let mut bench = writer(timeout);
-    let leaves = [Output::MetLine(true), Output::LeaveForLine { known: false }, Output::DrawTicket];
+    let leaves = [
+        Output::MetLine(true),
+        Output::LeaveForLine { known: false, keeps_line: false },
+        Output::DrawTicket,
+    ];
     let of_try = bench.contender.timing().non_blocking.then_some(Output::MetCrowd(true));
     assert_eq!(bench.on(joined(5, 7)), [of_try.as_slice(), &leaves].concat());
     assert_eq!(bench.on(Input::Unsubscribed), []);
@@ -81,7 +91,7 @@ fn a_writer_comes_back_if_the_server_refuses_a_ticket_or_a_call() {
     bench.on(Input::Drawn(None));
     assert_eq!(bench.on(Input::Unsubscribed)[..2], [Output::Unqueued, JOINS]);
     assert_eq!(bench.contender.phase(), Phase::Waiting);
-    assert_eq!(in_line(None).on(Input::Called(None))[..3], [LEAVES, Output::Unqueued, JOINS]);
+    assert_eq!(in_line(None).on(Input::Called(None))[..2], FOLLOWS_CALL);
 }
 
 #[test]
@@ -95,7 +105,7 @@ fn a_called_waiter_goes_behind_a_far_lower_ticket_whose_id_the_call_has_not_name
         let standing = waiting(Mode::Exclusive);
         let record = Record { id: MemberId::Hex(HIGH), shared_id: None, ticket, standing };
         let outputs = bench.on(Input::Pong { number: 1, record });
-        assert_eq!(outputs.contains(&Output::Leave), goes_behind, "{outputs:?}");
+        assert_eq!(outputs.contains(&BACKS_OFF), goes_behind, "{outputs:?}");
     }
 }
 
@@ -124,11 +134,12 @@ fn a_called_waiter_follows_the_caller_and_calls_the_next_one() {
     assert!(id > after && id.0 as u64 == ME.0 as u64, "{id}");
     let come = Come { after: id, passed };
     let call = |cause| Output::Call(Call { seats: 4, count: 1, cause, come });
-    assert_eq!(outputs[..4], [LEAVES, Output::Unqueued, JOINS, call(Cause::Joined)]);
-    assert!(matches!(outputs[4..], [Output::Ask { number: 1, subscribe: false, .. }]));
+    assert_eq!(outputs[..2], FOLLOWS_CALL);
+    assert_eq!(outputs[2], call(Cause::Joined));
+    assert!(matches!(outputs[3..], [Output::Ask { number: 1, .. }]));
     assert_eq!(bench.on(Input::Come(Come::UNCALLED)), []);
     bench.run_ping(1, 0);
-    assert_eq!(bench.on(Input::Stop(Stop::Release)), [Output::Leave, call(Cause::Other)]);
+    assert_eq!(bench.on(Input::Stop(Stop::Release)), [LEAVE, call(Cause::Other)]);
 }
 
 #[test]
@@ -146,7 +157,7 @@ fn a_waiter_that_gives_up_calls_once() {
 fn a_waiter_that_backs_off_keeps_its_seat() {
     let mut bench = Bench::asking(Mode::Exclusive, 1);
     let foreign = Standing::Foreign(ForeignStanding::Exclusive);
-    assert_eq!(bench.pong(0, HIGH, foreign), [Output::Queued { ahead: 0 }, Output::Leave]);
+    assert_eq!(bench.pong(0, HIGH, foreign), [Output::Queued { ahead: 0 }, BACKS_OFF]);
     bench.on(Input::Unsubscribed);
     let outputs = bench.on(Input::Stop(Stop::Timeout));
     assert!(matches!(outputs[..], [Output::DropSeat { confirm: true }, Output::Call(_)]));
@@ -198,11 +209,11 @@ fn a_line_that_moves_passes_over_nobody() {
 fn silent_members_make_room_for_one_more_waiter() {
     let mut bench = in_line(None);
     bench.on(full(1));
-    assert_eq!(bench.fire_only(Timer::LivenessCheck), [Output::AskAlive]);
+    assert_eq!(bench.fire_only(Timer::LivenessCheck), [CHECKS]);
     assert_eq!(bench.fire_only(Timer::LivenessCheck), [calls(5)]);
     bench.on(called(1, 1));
     bench.fire_only(Timer::Call);
-    assert_eq!(bench.on(called(1, 1))[2], JOINS, "the first waiter is silent, too");
+    assert_eq!(bench.on(called(1, 1))[..2], FOLLOWS_CALL, "the first waiter is silent, too");
     assert!(bench.now < ms(226), "{:?}", bench.now);
 }
 
@@ -235,9 +246,8 @@ fn later_questions_are_answered_to_the_block_and_spare_a_crowd_of_readers() {
     for (members, asked) in [(5, Audience::All), (100, Audience::Writers)] {
         let mut bench = in_line(None);
         bench.on(Input::Called(Some(Front { length: Some(9), seated: 4, members, called: None })));
-        for check in [(Audience::All, OWN), (asked, OWN.block(1))] {
-            assert_eq!(bench.fire_only(Timer::LivenessCheck), [Output::AskAlive]);
-            assert_eq!(bench.contender.liveness_check(), Some(check));
+        for check in [CHECKS, Output::AskAlive { audience: asked, answers_to: OWN.block(1) }] {
+            assert_eq!(bench.fire_only(Timer::LivenessCheck), [check]);
             bench.on(Input::Alive);
         }
     }
@@ -280,11 +290,11 @@ fn a_short_acquire_learns_its_place_only_from_a_sign_of_life() {
     for timeout in [0, 30].map(ms) {
         let asks = || {
             let mut bench = in_line(Some(timeout));
-            assert_eq!(bench.on(full(2)), [Output::AskAlive]);
+            assert_eq!(bench.on(full(2)), [CHECKS]);
             bench
         };
         assert_eq!(asks().on(Input::Alive), [Output::Queued { ahead: 4 }]);
-        assert_eq!(asks().fire_only(Timer::LivenessCheck)[..3], [LEAVES, Output::Unqueued, JOINS]);
+        assert_eq!(asks().fire_only(Timer::LivenessCheck)[..2], FOLLOWS_CALL);
         assert_eq!(in_line(Some(timeout)).on(full(10_000)), [Output::Queued { ahead: 10_002 }]);
     }
 }
@@ -342,7 +352,7 @@ fn a_writer_that_expects_a_line_does_not_touch_the_lock_channel() {
     for (mode, timing) in
         [(Mode::Shared, TIMING), (Mode::Exclusive, Timing { non_blocking: true, ..TIMING })]
     {
-        assert_eq!(first(mode, timing).0, [Output::Join { number: 0, seated: false }]);
+        assert_eq!(first(mode, timing).0, [first_join(mode)]);
     }
 }
 
@@ -370,4 +380,12 @@ fn only_a_waiter_with_a_ticket_of_another_counter_heeds_it() {
         assert_eq!(told(near), (vec![], OWN));
     }
     assert_eq!(told(9_000_000), (vec![calls(8)], OWN));
+}
+
+#[test]
+fn with_resp2_a_called_waiter_tells_its_successor_and_leaves_the_line_before_it_joins() {
+    let mut bench = in_line(None);
+    bench.contender.use_two_sockets();
+    let outputs = bench.on(Input::Come(Come::UNCALLED));
+    assert_eq!(outputs[..4], [Output::TellSuccessor, LEAVES, Output::Unqueued, JOINS]);
 }

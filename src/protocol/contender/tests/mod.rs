@@ -14,8 +14,9 @@ use crate::protocol::{Asker, Ticket};
 
 const ALL: Audience = Audience::All;
 
-const REJOINS: [Output; 2] =
-    [Output::DropSeat { confirm: false }, Output::Join { number: 1, seated: true }];
+const REJOINS: [Output; 2] = [Output::DropSeat { confirm: false }, joins(1, true, ALL)];
+const LEAVE: Output = Output::Leave { known: true, keeps_seat: false, marks_turn: false };
+const BACKS_OFF: Output = Output::Leave { known: true, keeps_seat: true, marks_turn: false };
 
 const ME: HolderId = HolderId(0x500);
 const LOW: HolderId = HolderId(0x100);
@@ -36,11 +37,22 @@ fn joined(members: u64, line: u64) -> Input {
     Input::Joined { members, writers: members, line }
 }
 
-/// Returns the output for ping `number`. With `subscribe`, it also drops the response channel of
-/// the previous ping.
-fn asks(number: u32, exact: bool, subscribe: bool) -> Output {
-    let drop = if subscribe { vec![number - 1] } else { vec![] };
-    Output::Ask { number, exact, subscribe, drop, audience: ALL }
+/// A join that counts these members.
+const fn joins(number: u32, seated: bool, counted: Audience) -> Output {
+    Output::Join { number, seated, count: Some(counted), line: LineAtJoin::Outside }
+}
+
+fn first_join(wants: Mode) -> Output {
+    joins(0, false, if wants == Mode::Shared { Audience::Writers } else { ALL })
+}
+
+/// Returns the outputs for a further ping, which drops the response channel of the previous one.
+fn asks(number: u32, exact: bool) -> [Output; 2] {
+    let drop = vec![number - 1];
+    [
+        Output::OpenResponse(number),
+        Output::Ask { number, exact, is_brief: false, drop, audience: ALL },
+    ]
 }
 
 struct Bench {
@@ -51,7 +63,7 @@ struct Bench {
 impl Bench {
     fn new(wants: Mode) -> Self {
         let mut bench = Self { contender: Contender::new(ME, wants, TIMING), now: Time::ZERO };
-        assert_eq!(bench.outputs(), [Output::Join { number: 0, seated: false }]);
+        assert_eq!(bench.outputs(), [first_join(wants)]);
         bench
     }
 
@@ -65,7 +77,7 @@ impl Bench {
             Mode::Shared => (true, Audience::Writers),
         };
         let seat = (wants == Mode::Exclusive).then_some(Output::TakeSeat);
-        let ask = Output::Ask { number: 0, exact, subscribe: false, drop: vec![], audience };
+        let ask = Output::Ask { number: 0, exact, is_brief: false, drop: vec![], audience };
         assert_eq!(outputs, Vec::from_iter(seat.into_iter().chain([ask])));
         bench.run_ping(0, others);
         bench
@@ -169,7 +181,7 @@ fn a_ping_whose_echo_is_lost_is_repeated() {
     bench.on(joined(2, 0));
     assert_eq!(bench.on(Input::Timer(Timer::AskAgain)), []);
     bench.on(Input::Asked { number: 0, count: Count::Beside { receivers: 2, members: 2 } });
-    assert_eq!(bench.on(Input::Timer(Timer::AskAgain)), [asks(1, false, true)]);
+    assert_eq!(bench.on(Input::Timer(Timer::AskAgain)), asks(1, false));
     bench.run_ping(1, 1);
     assert_eq!(bench.pong(1, LOW, held(Mode::Exclusive)), [Output::Queued { ahead: 0 }]);
 }
@@ -178,8 +190,8 @@ fn a_ping_whose_echo_is_lost_is_repeated() {
 fn after_a_wrong_count_a_reader_joins_once_more_before_it_pings_all() {
     let mut bench = Bench::new(Mode::Shared);
     bench.on(joined(1 << 40, 0));
-    assert_eq!(bench.on(Input::Asked { number: 0, count: Count::Unknown }), [Output::Leave]);
-    assert_eq!(bench.on(Input::Unsubscribed), [Output::Join { number: 1, seated: false }]);
+    assert_eq!(bench.on(Input::Asked { number: 0, count: Count::Unknown }), [LEAVE]);
+    assert_eq!(bench.on(Input::Unsubscribed), [joins(1, false, Audience::Writers)]);
     bench.on(joined(1 << 40, 0));
     let outputs = bench.on(Input::Asked { number: 1, count: Count::Unknown });
     assert!(matches!(outputs[..], [Output::Ask { audience: Audience::All, .. }]), "{outputs:?}");
@@ -204,7 +216,7 @@ fn a_pong_before_the_echo_does_not_count() {
 fn a_second_echo_causes_a_new_ping() {
     let mut bench = Bench::asking(Mode::Exclusive, 1);
     let again = bench.on(Input::Ping(bench.own_ping(0)));
-    assert_eq!(again, [asks(1, false, true)]);
+    assert_eq!(again, asks(1, false));
     let waits = Standing::Queue { wants: Mode::Exclusive, state: State::Waiting };
     assert_eq!(bench.pong(0, HIGH, waits), []);
     assert_eq!(bench.contender.phase(), Phase::Waiting);
@@ -256,7 +268,7 @@ fn readers_do_not_answer_a_ping_for_the_writers() {
 fn a_reader_asks_all_members_if_the_exact_count_is_refused() {
     let mut bench = Bench::asking(Mode::Shared, 1);
     let ask = bench.on(Input::ExactRefused { number: 0 });
-    assert_eq!(ask, [asks(1, false, true)]);
+    assert_eq!(ask, asks(1, false));
 }
 
 #[test]
@@ -266,7 +278,7 @@ fn an_ambiguous_count_is_repeated_in_one_step() {
     bench.on(Input::Ping(bench.own_ping(0)));
     let count = Count::Beside { receivers: 3, members: 2 };
     let ask = bench.on(Input::Asked { number: 0, count });
-    assert_eq!(ask, [asks(1, true, true)]);
+    assert_eq!(ask, asks(1, true));
     bench.on(Input::Ping(bench.own_ping(1)));
     assert_eq!(bench.on(Input::Asked { number: 1, count: Count::Exact(2) }), []);
     assert_eq!(bench.pong(1, HIGH, waiting(Mode::Exclusive)), [Output::Granted]);
@@ -280,7 +292,7 @@ fn without_exact_counts_every_receiver_must_answer() {
     let count = Count::Beside { receivers: 3, members: 2 };
     bench.on(Input::Asked { number: 0, count });
     let ask = bench.on(Input::ExactRefused { number: 1 });
-    assert_eq!(ask, [asks(2, false, true)]);
+    assert_eq!(ask, asks(2, false));
     bench.on(Input::Ping(bench.own_ping(2)));
     bench.on(Input::Asked { number: 2, count });
     assert_eq!(bench.pong(2, HIGH, waiting(Mode::Exclusive)), []);
@@ -290,7 +302,7 @@ fn without_exact_counts_every_receiver_must_answer() {
 fn a_waiter_backs_off_for_a_foreign_writer_and_returns() {
     let foreign = Standing::Foreign(ForeignStanding::Exclusive);
     let mut bench = Bench::asking(Mode::Exclusive, 1);
-    assert_eq!(bench.pong(0, HIGH, foreign), [Output::Queued { ahead: 0 }, Output::Leave]);
+    assert_eq!(bench.pong(0, HIGH, foreign), [Output::Queued { ahead: 0 }, BACKS_OFF]);
     assert_eq!(bench.contender.phase(), Phase::BackingOff);
     assert_eq!(bench.on(Input::Unsubscribed), []);
     assert_eq!(bench.fire(Timer::Count), [Output::Count(ALL)]);
@@ -338,19 +350,29 @@ fn a_probe_from_before_a_foreign_ping_does_not_promote() {
     let outputs = bench.on(Input::Ping(foreign_ping()));
     let held = Some(Mode::Exclusive);
     let answer = PongState { state: State::Waiting, holds: held, elected: None };
-    assert_eq!(outputs, [Output::Pong { to: ReplyTo::Name("elsewhere".into()), answer }]);
+    assert_eq!(
+        outputs,
+        [Output::Pong {
+            to: ReplyTo::Name("elsewhere".into()),
+            answer,
+            from: Whereabouts::Channel
+        }]
+    );
     let outputs = bench.on(Input::Event(ChannelEvent::Left(LOW)));
-    assert_eq!(outputs, [asks(1, false, true)]);
+    assert_eq!(outputs, asks(1, false));
 }
 
 #[test]
 fn a_leaving_member_answers_until_it_is_unsubscribed() {
     let mut bench = Bench::new(Mode::Exclusive);
     bench.on(joined(1, 0));
-    assert_eq!(bench.on(Input::Stop(Stop::Release)), [Output::Leave]);
+    assert_eq!(bench.on(Input::Stop(Stop::Release)), [LEAVE]);
     let answer = PongState { state: State::Leaving, holds: Some(Mode::Exclusive), elected: None };
     let to = ReplyTo::Name("elsewhere".into());
-    assert_eq!(bench.on(Input::Ping(foreign_ping())), [Output::Pong { to, answer }]);
+    assert_eq!(
+        bench.on(Input::Ping(foreign_ping())),
+        [Output::Pong { to, answer, from: Whereabouts::Channel }]
+    );
     assert_eq!(bench.on(Input::Unsubscribed), [Output::Gone]);
     assert_eq!(bench.on(Input::Ping(foreign_ping())), []);
 }
@@ -444,7 +466,7 @@ fn the_order_of_arrival_holds_if_clocks_differ() {
     };
     assert_eq!(joins(at(99)).1, [Output::Queued { ahead: 1 }]);
     let (mut bench, outputs) = joins(at(110));
-    assert_eq!(outputs, [Output::Leave]);
+    assert_eq!(outputs, [BACKS_OFF]);
     assert_eq!(bench.on(Input::Unsubscribed), REJOINS);
     assert!(bench.contender.id() > at(110));
     bench.on(joined(2, 0));
@@ -464,7 +486,7 @@ fn waiters_leave_the_channel_for_the_turn_of_portalocker_3_2() {
     bench.pong(0, LOW, held(Mode::Exclusive));
     assert!(matches!(bench.on(asks(8))[..], [Output::Pong { .. }]));
     let outputs = bench.on(asks(3));
-    assert!(matches!(outputs[..], [Output::Pong { .. }, Output::Leave, ..]), "{outputs:?}");
+    assert!(matches!(outputs[..], [Output::Pong { .. }, BACKS_OFF, ..]), "{outputs:?}");
     bench.on(Input::Unsubscribed);
     let counts = |bench: &mut Bench, members| {
         assert_eq!(bench.fire(Timer::Count), [Output::Count(ALL)]);
@@ -507,8 +529,10 @@ fn a_waiter_backs_off_for_the_turn_of_foreign_members() {
     let mut bench = Bench::asking(Mode::Exclusive, 1);
     bench.pong(0, LOW, held(Mode::Exclusive));
     let outputs = bench.on(Input::Event(ChannelEvent::Turn));
-    assert!(matches!(outputs[..], [Output::Leave, Output::BackOff { .. }]), "{outputs:?}");
-    assert!(bench.contender.gives_turn());
+    assert!(
+        matches!(outputs[..], [Output::Leave { marks_turn: true, .. }, Output::BackOff { .. }]),
+        "{outputs:?}"
+    );
     bench.on(Input::Unsubscribed);
     assert_eq!(bench.contender.phase(), Phase::BackedOff);
     bench.fire(Timer::Count);
@@ -526,7 +550,7 @@ fn an_acquire_that_expects_a_turn_waits_until_the_others_come_back() {
         assert_eq!(bench.outputs(), [Output::LookForTurn]);
         bench
     };
-    let joins = [Output::Join { number: 0, seated: false }];
+    let joins = [first_join(Mode::Exclusive)];
     assert_eq!(begin().on(Input::TurnSeen { waiters: 0 }), joins);
     let mut bench = begin();
     assert_eq!(bench.on(Input::TurnSeen { waiters: 3 }), []);
@@ -546,7 +570,7 @@ fn only_a_foreign_reader_from_before_the_join_blocks_a_writer() {
     assert_eq!(bench.contender.phase(), Phase::Waiting);
     let ask_soon = |bench: &mut Bench, number| {
         bench.count_until(Timer::Recheck, 2);
-        assert!(matches!(bench.fire(Timer::Recheck)[..], [Output::Ask { .. }]));
+        assert!(matches!(bench.fire(Timer::Recheck)[..], [_, Output::Ask { .. }]));
         bench.run_ping(number, 1);
     };
     ask_soon(&mut bench, 1);

@@ -7,8 +7,9 @@ fn suspect(client: u64, member: HolderId) -> Suspect {
 }
 
 /// A further ping of a reap scan. The response channels of the pings before it stay open.
-fn asks_again(number: u32) -> Output {
-    Output::Ask { number, exact: false, subscribe: true, drop: vec![], audience: ALL }
+fn asks_again(number: u32) -> [Output; 2] {
+    let ask = Output::Ask { number, exact: false, is_brief: false, drop: vec![], audience: ALL };
+    [Output::OpenResponse(number), ask]
 }
 
 /// Returns a contender whose reap scan has begun. It has pinged `others`, one of which is silent,
@@ -18,7 +19,7 @@ fn calling(others: u64, listed: &[Suspect]) -> Bench {
     bench.count_until(Timer::ReapScan, others + 1);
     assert_eq!(
         bench.fire(Timer::ReapScan),
-        [Output::FindMembers, Output::ListMembers, asks(1, false, true)]
+        [[Output::FindMembers, Output::ListMembers], asks(1, false)].concat()
     );
     bench.on(Input::Listed(Some(listed.to_vec())));
     bench.run_ping(1, others);
@@ -35,7 +36,7 @@ fn until_judged(bench: &mut Bench, members: u64) -> u32 {
             return pings;
         }
         pings += 1;
-        assert_eq!(bench.fire(Timer::AskAgain), [asks_again(1 + pings)]);
+        assert_eq!(bench.fire(Timer::AskAgain), asks_again(1 + pings));
         bench.run_ping(1 + pings, members - 1);
     }
 }
@@ -72,7 +73,7 @@ fn an_unanswered_ping_is_repeated_less_and_less_often() {
     let mut bench = calling(1, &[suspect(1, LOW)]);
     let called = bench.now;
     bench.count_until(Timer::AskAgain, 2);
-    assert_eq!(bench.fire(Timer::AskAgain), [asks_again(2)]);
+    assert_eq!(bench.fire(Timer::AskAgain), asks_again(2));
     assert!(bench.now <= called + TIMING.ask_again * 2, "{:?}", bench.now - called);
     bench.run_ping(2, 1);
     assert_eq!(bench.pong(2, HIGH, waiting(Mode::Exclusive)), [Output::Granted]);
@@ -123,7 +124,7 @@ fn a_contender_that_was_stopped_ends_no_member() {
     bench.now += Duration::from_secs(60);
     let outputs = bench.on(Input::Timer(Timer::ReapScan));
     assert!(
-        matches!(outputs[..], [Output::ListMembers, Output::Ask { number: 2, .. }]),
+        matches!(outputs[..], [Output::ListMembers, _, Output::Ask { number: 2, .. }]),
         "{outputs:?}"
     );
 }
@@ -157,7 +158,7 @@ fn without_a_list_no_member_is_ended() {
     bench.run_ping(1, 1);
     until_judged(&mut bench, 2);
     let outputs = bench.fire(Timer::ReapScan);
-    assert!(matches!(outputs[..], [Output::ListMembers, Output::Ask { .. }]), "{outputs:?}");
+    assert!(matches!(outputs[..], [Output::ListMembers, _, Output::Ask { .. }]), "{outputs:?}");
 }
 
 /// `CLIENT LIST` costs the server more the more connections it has. So one waiter does it for all.
@@ -267,7 +268,7 @@ fn a_second_list_that_comes_late_ends_no_member() {
     bench.on(Input::Counted { members: 2, audience: ALL });
     bench.now += Duration::from_secs(5);
     let outputs = bench.on(Input::Listed(Some(vec![suspect(1, LOW)])));
-    assert!(matches!(outputs[..], [Output::ListMembers, Output::Ask { .. }]), "{outputs:?}");
+    assert!(matches!(outputs[..], [Output::ListMembers, _, Output::Ask { .. }]), "{outputs:?}");
 }
 
 fn searches_after_a_count(bench: &mut Bench, members: u64) -> bool {
@@ -292,7 +293,7 @@ fn the_time_of_a_member_from_the_list_cache_begins_with_a_new_scan() {
     bench.now += TIMING.unavailable / 2;
     let (found, outputs) = (bench.now, bench.on(Input::Found));
     assert!(
-        matches!(outputs[..], [Output::ListMembers, Output::Ask { number: 2, .. }]),
+        matches!(outputs[..], [Output::ListMembers, _, Output::Ask { number: 2, .. }]),
         "{outputs:?}"
     );
     bench.on(Input::Listed(Some(listed.to_vec())));

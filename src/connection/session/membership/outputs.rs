@@ -1,0 +1,397 @@
+//! Carries out the outputs of the contender: commands to the server, and events for the request.
+//! The contender has decided what is sent, and in which order.
+
+use std::time::Instant;
+
+use super::member::Member;
+use super::priority::{self, Trigger};
+use super::{Membership, Parts};
+use crate::connection::session::context::SessionContext;
+use crate::connection::session::events::RequestEvent;
+use crate::connection::session::fault::Fault;
+use crate::protocol::{
+    Asker, Audience, ChannelEvent, HolderId, Input, LineAtJoin, Mode, Mutant, Names, Output, Ping,
+    PongState, ReplyTo, State, Whereabouts, hold, wire,
+};
+use crate::redis::resp::{Commands, Members};
+use crate::redis::server::{CountRequest, Priority};
+use crate::redis::transport::Transport;
+
+impl Membership {
+    /// Carries out all outputs of the contender, as one batch of commands.
+    pub(super) fn carry_out<T: Transport>(&mut self, trigger: Trigger, cx: &mut SessionContext<T>) {
+        self.tell_phase(cx);
+        let mut next = self.next_output(cx.now);
+        if next.is_none() {
+            return;
+        }
+        let mut commands = cx.stream.commands(&self.owner.names);
+        if self.contender.is_standby(self.time(cx.now)) {
+            self.put_off_role(&mut commands);
+        }
+        let mut has_joined = false;
+        let mut priority = Priority::Poll;
+        while let Some(output) = next {
+            has_joined |= matches!(output, Output::Join { .. });
+            priority = priority.min(match self.scout {
+                Some(_) => priority::of_scout(&output),
+                None => priority::of_output(&output, trigger),
+            });
+            if let Some(input) = hold::Input::before(&output, self.phase()) {
+                self.tell_within(&mut commands, input, cx);
+            }
+            let after = hold::Input::after(&output);
+            self.perform(output, trigger, &mut commands, cx);
+            if let Some(input) = after {
+                self.tell_within(&mut commands, input, cx);
+            }
+            next = self.next_output(cx.now);
+        }
+        if has_joined && cx.stream.needs_echo_test() {
+            commands.test_echo(self.presence_channel());
+        }
+        cx.stream.queue_as(priority, &mut commands, cx.now, &self.owner);
+        cx.stream.keep(commands);
+    }
+
+    /// The next output of the contender. If there is none, but the list cache has shown new
+    /// members, the contender is told of them first.
+    fn next_output(&mut self, now: Instant) -> Option<Output> {
+        let next = self.contender.next_output();
+        if next.is_none() && self.scans.take_news() {
+            self.feed(now, Input::Found);
+            return self.contender.next_output();
+        }
+        next
+    }
+
+    /// Lets these commands go out without asking the server again whether it is the master, if it
+    /// was asked recently. No grant is likely to follow them. If one does, `needs_role` makes it
+    /// wait for a fresh answer.
+    fn put_off_role(&mut self, commands: &mut Commands) {
+        commands.role_age = self.contender.timing().unavailable;
+        self.needs_role = true;
+    }
+
+    fn perform<T: Transport>(
+        &mut self,
+        output: Output,
+        trigger: Trigger,
+        commands: &mut Commands,
+        cx: &mut SessionContext<T>,
+    ) {
+        let now = cx.now;
+        let Parts { member, subscriptions, scans } = self.parts();
+        let Member { names, contender, request, .. } = member;
+        if matches!(output, Output::Join { .. } | Output::DropSeat { .. } | Output::Gone) {
+            subscriptions.end_turn(member, commands);
+        }
+        match output {
+            Output::Join { seated, count, line, .. } => self.join(seated, count, line, commands),
+            Output::TellSuccessor => {
+                if let Some(own) = contender.ticket() {
+                    commands.tell_successor(names, own, contender.id());
+                }
+            }
+            Output::TakeSeat => subscriptions.take_seat(member, commands),
+            Output::DropSeat { confirm } => commands.leave_line(&[names.seats()], confirm),
+            Output::LeaveForLine { known, keeps_line } => {
+                subscriptions.leave_for_line(member, commands);
+                clear_name(member, commands);
+                if keeps_line {
+                    commands.subscribe(&member.line_channels());
+                }
+                if known {
+                    say_left(member, contender.id(), commands);
+                }
+            }
+            Output::Leave { known, keeps_seat, marks_turn } => {
+                self.leave(known, commands, cx);
+                // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So the
+                // member has left all channels to clear its name, and now subscribes again.
+                let Parts { member, subscriptions, .. } = self.parts();
+                if keeps_seat {
+                    commands.subscribe(&[member.names.seats()]);
+                }
+                if marks_turn {
+                    subscriptions.mark_turn(member, commands);
+                }
+            }
+            Output::DrawTicket => commands.draw_ticket(names),
+            Output::EnterLine => commands.subscribe(&member.line_channels()),
+            Output::MoveInLine { from } => {
+                commands.leave_line(&names.line_channels(from), false);
+                commands.subscribe(&member.line_channels());
+            }
+            Output::LeaveLine { confirm } => commands.leave_line(&member.line_channels(), confirm),
+            Output::Call(call) => commands.call(names, contender.ticket(), call),
+            Output::AskAlive { audience, answers_to } => {
+                ask_as_observer(names, audience, Names::ticket_token(answers_to), commands);
+                // If the ping has to wait in the send queue, that time must not count as silence of
+                // the members. So the check is timed from the reply to a `PING` that follows it.
+                if !cx.stream.has_room() {
+                    commands.alive();
+                    self.contender.liveness_check_sent(None);
+                }
+            }
+            Output::AskHolder(token) => {
+                commands.open_response(names.token_channel(token));
+                ask_as_observer(names, Audience::All, token, commands);
+            }
+            Output::StopAskingHolder(token) => commands.drop_response(names.token_channel(token)),
+            Output::OpenResponse(number) => commands.open_response(member.response(number)),
+            Output::Ask { number, exact, is_brief, drop, audience } => {
+                subscriptions.prepare_ping(member, audience, commands);
+                let payload = ping(member, number, audience, is_brief, cx.stream.client_id());
+                publish_ping(member, number, audience, exact, &payload, commands);
+                for old in member.responses(drop) {
+                    commands.drop_response(old);
+                }
+                self.needs_role = !commands.role_age.is_zero();
+            }
+            Output::ListMembers => scans.list_members(member, cx.stream.client_id(), now, commands),
+            Output::FindMembers => {
+                scans.find_members(member, now, commands);
+                self.discount_wait(now);
+            }
+            Output::CheckPresence(watched) => scans.check_presence(names, watched, commands),
+            Output::Note { suspect, limit } => scans.note(names, suspect, limit, commands),
+            Output::Reap(suspect) => scans.kill(member, suspect, commands),
+            Output::Count(audience) => self.count(audience, commands, cx),
+            Output::LookForTurn => commands.look_for_turn(names),
+            Output::Pong { to, answer, from } => {
+                self.pong(to, (answer, from), trigger, commands, cx)
+            }
+            // The acquire is not told here: the hold decides whether the contender's grant counts.
+            Output::Granted => {
+                subscriptions.stop_waiting(member, commands);
+                self.joined = Some(now);
+            }
+            Output::Queued { ahead } => {
+                self.is_queued = true;
+                self.request.tell_place(ahead, self.request.is_undecided(now));
+            }
+            Output::Unqueued => {
+                self.joined = Some(now);
+                self.request.unqueue();
+            }
+            Output::MetLine(line) => request.notify(RequestEvent::MetLine(line)),
+            Output::MetCrowd(crowd) => request.notify(RequestEvent::MetCrowd(crowd)),
+            Output::BackOff { until } => {
+                let until = self.epoch.checked_add(until).unwrap_or(now);
+                self.request.notify(RequestEvent::BackOff(until));
+            }
+            Output::OfferTurn => {
+                let turn = wire::write_event(ChannelEvent::Turn);
+                commands.offer_turn(names.turn_key(), names.events(), &turn);
+            }
+            Output::Gone => self.request.depart(),
+            Output::Verify { number } => {
+                let response = member.response(contender.ping_number());
+                commands.check_health(response, &wire::write_health(number));
+                self.verifying.push_back((number, now));
+            }
+            Output::Verified { number } => self.verified(number),
+            Output::Broken(why) => self.fault = Some(Fault::of_server(why)),
+        }
+    }
+
+    /// Notes that a verification has come back. Earlier ones will not come any more.
+    fn verified(&mut self, number: u32) {
+        if let Some(at) = self.verifying.iter().position(|(sent, _)| *sent == number) {
+            self.verified = self.verifying.drain(..=at).next_back().map(|(_, sent)| sent);
+        }
+    }
+
+    fn join(
+        &mut self,
+        seated: bool,
+        count: Option<Audience>,
+        line: LineAtJoin,
+        commands: &mut Commands,
+    ) {
+        self.has_untold_join = true;
+        // Name the connection, so that a reap scan can find it. Other members take a connection
+        // with this name for a member that is on the lock channel, or about to join it.
+        if self.contender.shared_id().is_none() {
+            commands.set_name(self.owner.names.client_name(self.id()));
+        }
+        if let Some(scout) = &mut self.scout {
+            scout.look_for_obstacles(&self.owner.names, commands);
+        }
+        let Parts { member, subscriptions, .. } = self.parts();
+        let channels = subscriptions.join(member, seated, line);
+        match count {
+            None => commands.subscribe(&channels),
+            Some(Audience::Writers) => commands.join_readers(&channels),
+            Some(Audience::All) => {
+                let readers = member.names.mode_channel(Mode::Shared);
+                commands.join(&channels, readers, member.names.line());
+            }
+        }
+        if line == LineAtJoin::Leave {
+            commands.leave_line(&member.line_channels(), false);
+        }
+    }
+
+    fn leave<T: Transport>(&self, known: bool, commands: &mut Commands, cx: &SessionContext<T>) {
+        let member = self.member();
+        self.subscriptions.leave(member, commands);
+        if known {
+            let id = if self.is_silent(cx) { HolderId::NOBODY } else { self.id() };
+            say_left(member, id, commands);
+        }
+        clear_name(member, commands);
+    }
+
+    /// Whether the member sends no pong, and leaves without its id, because a reservation or period
+    /// of its own stays on the server. The others then miss an answer, repeat their key checks, and
+    /// find that entry instead of overlooking it.
+    ///
+    /// But if the server has refused the member's leave, it is still subscribed and has to answer,
+    /// or the ping's sender would reap the connection. That is safe, because such a sender's key
+    /// check comes after the entry was stored.
+    fn is_silent<T: Transport>(&self, cx: &SessionContext<T>) -> bool {
+        !self.is_leave_refused && self.request.hold.is_silent(cx.stream.timeline.time(cx.now))
+    }
+
+    fn count<T: Transport>(
+        &self,
+        audience: Audience,
+        commands: &mut Commands,
+        cx: &mut SessionContext<T>,
+    ) {
+        let names = &self.owner.names;
+        let can_wait =
+            self.contender.is_resolved() || self.contender.is_scanning() && cx.stream.is_shared();
+        // One command can count for several locks, unless it may name only one slot.
+        if can_wait && !names.is_routed() {
+            let owner = self.owner.clone();
+            cx.stream.counting.add(CountRequest { owner, audience, role_age: commands.role_age });
+        } else if audience == Audience::All {
+            commands.count(Members::Now, names.channel());
+        } else {
+            let readers = names.mode_channel(Mode::Shared);
+            commands.count_writers(Members::Now, names.channel().into(), readers);
+        }
+    }
+
+    fn pong<T: Transport>(
+        &self,
+        to: ReplyTo,
+        (answer, from): (PongState, Whereabouts),
+        trigger: Trigger,
+        commands: &mut Commands,
+        cx: &SessionContext<T>,
+    ) {
+        if self.is_silent(cx) {
+            return;
+        }
+        // A visitor hides its ticket from the members. They would take it for a waiter that was
+        // called to a seat, and would make the next called waiter queue after it.
+        let hides_ticket = from == Whereabouts::Visit && trigger == Trigger::LockChannel;
+        let shows_ticket = answer.state == State::Waiting && !hides_ticket;
+        let ticket = self.contender.ticket().filter(|_| shows_ticket);
+        let sender = (self.id(), self.wants(), self.contender.shared_id(), ticket);
+        let db = Some(cx.stream.database());
+        let holder_info = wire::HolderInfo { db, ..self.request.holder_info(cx.now) };
+        let pong = if from == Whereabouts::Line {
+            wire::write_pong_in_line(sender, &holder_info)
+        } else if self.request.hold.is_withheld() {
+            wire::write_pong_withheld(sender, answer, &holder_info)
+        } else if self.request.listener.is_gate() {
+            wire::as_gate(wire::write_pong(sender, answer, &holder_info))
+        } else {
+            wire::write_pong(sender, answer, &holder_info)
+        };
+        let payload = wire::with_client(pong, cx.stream.client_id());
+        let channel = self.owner.names.response_channel(&to);
+        match to {
+            ReplyTo::Token(_) => {
+                let may_reap = trigger == Trigger::LockChannel;
+                commands.pong(channel, &payload, may_reap.then(|| self.timeouts.reap_after()));
+            }
+            // The asker has named an answer channel that does not belong to the lock. This user may
+            // lack the right to publish there, so a refusal must not count as a fault of the
+            // connection.
+            ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
+        }
+    }
+}
+
+/// Removes the name of a connection that is not on the lock channel any more.
+fn clear_name(member: Member<'_>, commands: &mut Commands) {
+    if member.contender.shared_id().is_none() {
+        commands.clear_name();
+    }
+}
+
+/// Tells the other members that this one has left. Only writers need to know when a reader leaves,
+/// because readers do not wait for each other.
+fn say_left(Member { names, contender, .. }: Member<'_>, id: HolderId, commands: &mut Commands) {
+    let farewell = wire::write_event(ChannelEvent::Left(id));
+    match contender.wants() {
+        Mode::Exclusive => commands.say_left(names.events().into(), &farewell),
+        Mode::Shared => commands.say_left(names.mode_channel(Mode::Exclusive), &farewell),
+    }
+}
+
+fn ask_as_observer(names: &Names, asked: Audience, token: u128, commands: &mut Commands) {
+    let ping = Ping::new(ReplyTo::Token(token), Asker::Observer, Audience::All);
+    let channel = match asked {
+        Audience::All => names.channel(),
+        Audience::Writers => &names.mode_channel(Mode::Exclusive).to_string(),
+    };
+    commands.ask_members(channel, &wire::write_ping(names, &ping));
+}
+
+/// Returns the text of a ping. A scout asks as an observer does.
+fn ping(
+    Member { names, contender, scout, .. }: Member<'_>,
+    number: u32,
+    audience: Audience,
+    is_brief: bool,
+    client_id: Option<u64>,
+) -> Vec<u8> {
+    let reply_to = ReplyTo::Token(contender.reply_to(number));
+    if scout.is_some() {
+        return wire::write_ping(names, &Ping::new(reply_to, Asker::Observer, audience));
+    }
+    let asker = Asker::Member {
+        id: contender.id(),
+        wants: contender.wants(),
+        shared_id: contender.shared_id(),
+        ticket: contender.ticket(),
+    };
+    wire::with_client(
+        wire::write_ping(names, &Ping { reply_to, asker, audience, is_brief }),
+        client_id,
+    )
+}
+
+fn publish_ping(
+    member: Member<'_>,
+    number: u32,
+    audience: Audience,
+    exact: bool,
+    payload: &[u8],
+    commands: &mut Commands,
+) {
+    let names = member.names;
+    match audience {
+        Audience::Writers => {
+            let waiting = if Mutant::RelyOnHolders.is_on() {
+                names.mode_channel(Mode::Shared)
+            } else {
+                names.waiting_readers()
+            };
+            commands.ping_writers(number, names, member.response(number), waiting, payload);
+        }
+        Audience::All if exact => commands.exact_ping(number, names.channel(), payload),
+        Audience::All => commands.ping(number, names.channel(), payload),
+    }
+    // Without an echo, a scout that gets no messages would take all members for silent.
+    if member.scout.is_some() {
+        commands.ask_members(&member.response(number).to_string(), payload);
+    }
+}
