@@ -10,8 +10,8 @@ use std::mem::take;
 use std::time::{Duration, Instant};
 
 use crate::base::error::Error;
-use crate::protocol::{Mode, Name, Names};
-use crate::redis::resp::{Commands, Owner, Party, RefusedLeave, Sender};
+use crate::protocol::{Mode, Name, Names, Party};
+use crate::redis::resp::{Commands, Owner, RefusedLeave, Sender};
 use crate::redis::server::{Priority, RespStream};
 use crate::redis::transport::Transport;
 

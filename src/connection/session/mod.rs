@@ -32,7 +32,6 @@ mod sweeps;
 mod usage;
 mod writer_signs;
 
-pub use crate::redis::resp::Party;
 pub use attempts::{Ask, OpResult, SessionOp};
 pub use busy_locks::{BusyLocks, Contention};
 pub use channel::Stopped;

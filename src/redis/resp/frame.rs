@@ -9,7 +9,7 @@ use super::commands::TEST_MESSAGE;
 use super::expect::CommandPurpose;
 use super::expected_replies::ExpectedOutcome;
 use crate::base::error::Error;
-use crate::protocol::Names;
+use crate::protocol::{Names, Party};
 
 /// The longest payload that is read, in bytes. Real ones have a few hundred. Parsed JSON can take
 /// 100 times its size.
@@ -83,17 +83,6 @@ impl Owner {
     pub(crate) fn of_lock(names: Arc<Names>) -> Self {
         Self { names, party: Party::Members, sender: Sender::Unnumbered }
     }
-}
-
-/// A scout shares no subscription with the members of its lock. So a connection keeps the two apart:
-/// a scout neither waits for a request nor takes over its grant.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Party {
-    /// The requests of the program.
-    #[default]
-    Members,
-    /// The scouts of the client.
-    Scouts,
 }
 
 /// Who gets the replies. No two senders of one kind on a connection have the same number.

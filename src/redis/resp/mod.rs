@@ -45,7 +45,6 @@ pub(crate) use expect::{
 };
 pub(crate) use expected_replies::{ExpectedOutcome, Match, compare};
 pub(crate) use fencing::DRAW_BY_CLOCK;
-pub use frame::Party;
 pub(crate) use frame::{Frame, Owner, RefusedLeave, Sender};
 pub(crate) use holders::Holders;
 pub(crate) use login::Login;

@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 
 use redis::Value;
 
-use crate::redis::resp::{Commands, Expect, Owner, Party, Reason, Refusal, text_of, writer};
+use crate::protocol::Party;
+use crate::redis::resp::{Commands, Expect, Owner, Reason, Refusal, text_of, writer};
 
 #[derive(Default)]
 pub(super) struct Leaves {

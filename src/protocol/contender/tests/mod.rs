@@ -194,7 +194,7 @@ fn after_a_wrong_count_a_reader_joins_once_more_before_it_pings_all() {
     assert_eq!(bench.on(Input::Unsubscribed), [joins(1, false, Audience::Writers)]);
     bench.on(joined(1 << 40, 0));
     let outputs = bench.on(Input::Asked { number: 1, count: Count::Unknown });
-    assert!(matches!(outputs[..], [Output::Ask { audience: Audience::All, .. }]), "{outputs:?}");
+    assert!(matches!(outputs[..], [_, Output::Ask { audience: Audience::All, .. }]), "{outputs:?}");
 }
 
 /// Garbage on the response channel must not count as the answer of the holder.
@@ -550,7 +550,7 @@ fn an_acquire_that_expects_a_turn_waits_until_the_others_come_back() {
         assert_eq!(bench.outputs(), [Output::LookForTurn]);
         bench
     };
-    let joins = [first_join(Mode::Exclusive)];
+    let joins = [first_join(Mode::Shared)];
     assert_eq!(begin().on(Input::TurnSeen { waiters: 0 }), joins);
     let mut bench = begin();
     assert_eq!(bench.on(Input::TurnSeen { waiters: 3 }), []);
