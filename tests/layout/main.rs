@@ -102,19 +102,19 @@ fn no_files_use_each_other_in_a_circle() {
     assert!(circular.is_empty(), "these files use each other in a circle:{}", shown(&circular));
 }
 
-/// Asserts that the code below this folder of `src` has none of the words.
-fn has_none(folder: &Path, words: &[&str]) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(folder);
-    for file in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-        if file.is_dir() {
-            has_none(&file, words);
-            continue;
+/// Asserts that the code in this file or folder of `src` has none of the words.
+fn has_none(path: &Path, words: &[&str]) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(path);
+    if path.is_dir() {
+        for entry in std::fs::read_dir(path).unwrap() {
+            has_none(&entry.unwrap().path(), words);
         }
-        let text = std::fs::read_to_string(&file).unwrap();
-        let code = text.split("#[cfg(test)]").next().unwrap().split("#[test]").next().unwrap();
-        for word in words {
-            assert!(!code.contains(word), "{} has {word}", file.display());
-        }
+        return;
+    }
+    let text = std::fs::read_to_string(&path).unwrap();
+    let code = text.split("#[cfg(test)]").next().unwrap().split("#[test]").next().unwrap();
+    for word in words {
+        assert!(!code.contains(word), "{} has {word}", path.display());
     }
 }
 
@@ -124,6 +124,7 @@ const CLOCKS_AND_MUTEXES: [&str; 6] =
 #[test]
 fn the_machines_have_no_clock_no_mutex_and_no_log() {
     has_none(Path::new("lock/state"), &[&CLOCKS_AND_MUTEXES[..], &["Atomic", "log::"]].concat());
+    has_none(Path::new("lock/driver/composite/machine.rs"), &CLOCKS_AND_MUTEXES);
     has_none(Path::new("protocol"), &[&CLOCKS_AND_MUTEXES[..], &["log::"]].concat());
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use portalock::{Error, Status, Wait};
+use portalock::{Error, Loss, LossReason, Status, Wait};
 
 use super::plan::{Fault, Kind, Plan};
 use crate::agenda::{MS, Moment, SECOND};
@@ -30,6 +30,8 @@ pub struct Judge {
     holders: BTreeMap<u32, usize>,
     held_until: BTreeMap<u32, Moment>,
     periods: BTreeMap<u32, Moment>,
+    /// With `hold_at_most`, when the hold of each thread has to be lost.
+    time_limits: BTreeMap<usize, Moment>,
     /// The threads that were refused beside free units, and when. Another acquire has to get those
     /// soon.
     doubtful: Vec<(usize, Moment)>,
@@ -40,6 +42,7 @@ pub struct Judge {
     pub reclaim_within: Moment,
     pub grants: Vec<Grant>,
     pub refusals: u64,
+    pub losses: u64,
     /// How many units were held in each millisecond.
     pub in_use: Vec<usize>,
 }
@@ -56,6 +59,8 @@ impl Judge {
             periods,
             doubtful,
             grants,
+            time_limits: BTreeMap::new(),
+            losses: 0,
             with_the_dead: BTreeMap::new(),
             reclaim_within: 10 * SECOND,
             refusals: 0,
@@ -150,6 +155,9 @@ impl Judge {
                 ));
             }
         }
+        if self.plan.time_limit > 0 {
+            self.time_limits.insert(thread, now + self.plan.time_limit);
+        }
         let (begun, slack) = (self.acquires.remove(&thread).unwrap().begun, self.slack());
         for earlier in self.acquires.values_mut().filter(|other| other.begun + slack < begun) {
             earlier.passed_at.get_or_insert(now);
@@ -174,8 +182,25 @@ impl Judge {
         }
     }
 
+    /// A thread has heard of a loss. It keeps its units until it has stopped its work.
+    pub fn lost(&mut self, thread: usize, loss: &Loss, now: Moment) {
+        self.losses += 1;
+        let limit = self.time_limits.remove(&thread);
+        if loss.reason == LossReason::Evicted && limit.is_some_and(|limit| now < limit) {
+            self.violates(format!("time limit: thread {thread} loses its hold early, at {now}"));
+        }
+    }
+
+    /// A failure has voided the promise for one lock of a set, and not for the others.
+    pub fn void_first_unit(&mut self, thread: usize) {
+        let first =
+            self.holders.iter().find(|(_, holder)| **holder == thread).map(|(unit, _)| *unit);
+        self.holders.retain(|unit, _| Some(*unit) != first);
+    }
+
     /// The hold of a thread has ended, or a failure has voided its promise.
     pub fn ended(&mut self, thread: usize) {
+        self.time_limits.remove(&thread);
         self.holders.retain(|_, holder| *holder != thread);
     }
 
@@ -186,6 +211,8 @@ impl Judge {
     }
 
     pub fn stopped(&mut self, host: usize, time: Range<Moment>) {
+        // A stopped thread cannot hear of a loss.
+        self.time_limits.retain(|thread, _| self.plan.roles[*thread].host != host);
         let held = self.holders.iter().filter(|(_, holder)| self.plan.roles[**holder].host == host);
         self.with_the_dead.extend(held.map(|(unit, _)| (*unit, time.clone())));
     }
@@ -205,6 +232,9 @@ impl Judge {
 
     pub fn look(&mut self, now: Moment) {
         self.look_at_the_dead(now);
+        if let Some((thread, limit)) = self.time_limits.iter().find(|(_, limit)| **limit < now) {
+            self.violates(format!("time limit: thread {thread} still holds after {limit}"));
+        }
         self.in_use.push(self.holders.len());
         self.held_until.extend(self.holders.keys().map(|unit| (*unit, now)));
         if self.is_calm()

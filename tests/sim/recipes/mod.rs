@@ -1,12 +1,13 @@
 //! Semaphores, places and sets, with the library's recipes and its Lua script for offers.
 //!
 //! [`arrivals`] has requests at a fixed rate. [`plan`] says what is simulated, [`world`] and
-//! [`threads`] run it, and [`judge`] checks the limit, the order, progress, that each refusal was
+//! [`threads`] run it, and [`judge`] checks the limit, the grace, the order, progress, that each refusal was
 //! true, and for how long permits stay with the dead.
 
 mod arrivals;
 mod frozen;
 mod judge;
+mod losses;
 mod plan;
 mod threads;
 mod world;

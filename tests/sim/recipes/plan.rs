@@ -13,6 +13,7 @@ use crate::scripts::Engine;
 
 pub const NAME: &str = "gpu";
 pub const SESSION: Moment = 4 * SECOND;
+pub const GRACE: Moment = 500 * MS;
 
 /// What a thread acquires.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,6 +62,9 @@ pub enum Fault {
     Crash(usize),
     /// The connections of a process end.
     Reset(usize),
+    /// The connection ends on which this thread holds the first lock of its set. The locks must
+    /// have a connection each.
+    ResetFirstLock(usize),
     /// A process stalls for this time.
     Stop(usize, Moment),
     StallServer(Moment),
@@ -85,6 +89,8 @@ pub struct Plan {
     pub is_resizable: bool,
     pub reconnects: bool,
     pub period: Moment,
+    /// `hold_at_most`, or zero.
+    pub time_limit: Moment,
     pub is_resp2: bool,
     /// Whether the server is the node of a cluster that has all slots.
     pub is_cluster: bool,
@@ -109,6 +115,7 @@ impl Plan {
             is_resizable: false,
             reconnects: false,
             period: 0,
+            time_limit: 0,
             is_resp2: false,
             is_cluster: false,
             shares: true,
@@ -168,6 +175,7 @@ impl Plan {
             period: dice.pick(&[0, 0, 0, 500 * MS]),
             is_resp2: dice.one_in(8),
             is_full: seed.is_multiple_of(5),
+            time_limit: if seed % 7 == 3 { 550 * MS } else { 0 },
             ..Self::calm((0..dice.between(2, 14)).map(|_| role(dice)), end)
         }
     }
@@ -179,14 +187,20 @@ impl Plan {
         if self.is_resp2 { 12 * trip } else { trip }
     }
 
+    pub fn options(&self) -> LockOptions {
+        let mut options = LockOptions::new();
+        options.session_timeout(span(SESSION)).unwrap().grace(span(GRACE)).unwrap();
+        options.hold_at_least(span(self.period)).unwrap().linger(self.seed % 4 < 2);
+        options.hold_at_most(span(self.time_limit)).unwrap().reconnect(self.reconnects);
+        options
+    }
+
     /// Makes the library's recipe for a thread.
     pub fn recipe(&self, kind: &Kind, refusals: Arc<Refusals>) -> simulation::Plan {
         let names_of = if self.is_cluster { Names::in_one_slot } else { Names::new };
         let names = names_of(NAME).unwrap();
         let lock = |number, mode| (names_of(&format!("{NAME}-{number}")).unwrap(), mode);
-        let mut options = LockOptions::new();
-        options.session_timeout(span(SESSION)).unwrap().reconnect(self.reconnects);
-        options.hold_at_least(span(self.period)).unwrap().linger(self.seed % 4 < 2);
+        let mut options = self.options();
         match kind {
             Kind::Semaphore { permits, take } => {
                 options.take(*take).unwrap().resizable(self.is_resizable);

@@ -1,5 +1,5 @@
-//! The threads of the programs. Each has a recipe of the library, and a machine of the library for
-//! each of its parts.
+//! The threads of the programs. Each has the library's machine of a composite, and that of a lock
+//! for each of its parts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use portalock::protocol::Mode;
 use portalock::simulation::{
-    Action, Blueprint, ConnectionId, Errand, HoldId, HoldStatus, Inquiry, Job, Limit, Machine,
-    Occasion, Parts, Recipe, Release, Settings, WaitStatus, cancelled_error, mode_of, pause_error,
+    Action, Blueprint, CompositeMachine, ConnectionId, Errand, HeldParts, HoldId, HoldStatus,
+    Inquiry, Job, Machine, Occasion, Outcome, Parts, Release, Settings, WaitStatus,
+    cancelled_error, mode_of, pause_error,
 };
 use portalock::{Error, Loss, Result, Wait};
 
-use super::plan::{Plan, Role, SESSION};
+use super::plan::{GRACE, Plan, Role, SESSION};
 use super::world::{Host, World};
 use crate::agenda::{MS, Moment, span};
 use crate::driver::{Driver, Progress};
@@ -37,11 +38,20 @@ impl Part {
     }
 }
 
+/// What the program does.
 #[derive(Clone, Copy)]
 enum Doing {
-    Idle { until: Moment },
-    Acquiring(Limit),
-    Holding { until: Moment },
+    Idle {
+        until: Moment,
+    },
+    Acquiring,
+    Holding {
+        until: Moment,
+    },
+    /// It has heard of a loss, and needs all of the grace to stop its work.
+    Stopping {
+        until: Moment,
+    },
 }
 
 #[derive(Default)]
@@ -55,7 +65,7 @@ impl Wake for Bell {
 
 pub struct Thread {
     /// `None` while it runs.
-    recipe: Option<Box<dyn Recipe>>,
+    machine: Option<CompositeMachine>,
     blueprint: Blueprint,
     /// The world's number for each part that is built.
     parts: BTreeMap<usize, usize>,
@@ -71,7 +81,7 @@ impl Thread {
         let made = plan.recipe(&role.kind, host.refusals.clone());
         let (parts, bell) = Default::default();
         Self {
-            recipe: Some(made.recipe),
+            machine: Some(CompositeMachine::new(made.recipe, &plan.options())),
             blueprint: made.blueprint,
             parts,
             doing: Doing::Idle { until: starts },
@@ -116,6 +126,12 @@ impl World {
         }
     }
 
+    /// The connection of the first part that a thread holds.
+    pub fn first_line_of(&self, thread: usize) -> Option<usize> {
+        let machines = self.threads[thread].parts.values().map(|part| &self.parts[*part].machine);
+        machines.filter(|machine| machine.is_held()).find_map(Machine::connection).copied()
+    }
+
     /// Lets a thread do what is due.
     pub fn act(&mut self, thread: usize) {
         let (now, own) = (self.now, &self.threads[thread]);
@@ -134,8 +150,9 @@ impl World {
         }
         let is_due = match own.doing {
             Doing::Idle { until } => (until..self.plan.end).contains(&now),
-            Doing::Acquiring(_) => own.wakes_at.min(own.cancelled_at) <= now,
+            Doing::Acquiring => own.wakes_at.min(own.cancelled_at) <= now,
             Doing::Holding { until } => until.max(self.work_resumes_at) <= now,
+            Doing::Stopping { until } => until <= now,
         };
         for part in Vec::from_iter(
             own.parts.values().copied().filter(|part| self.parts[*part].machine.needs_upkeep()),
@@ -144,87 +161,102 @@ impl World {
         }
         let own = &mut self.threads[thread];
         if own.bell.0.swap(false, Relaxed) || is_due {
-            let mut recipe = own.recipe.take().unwrap();
+            let mut machine = own.machine.take().unwrap();
             own.wakes_at = Moment::MAX;
-            self.threads[thread].doing =
-                Composite { world: self, thread }.go_on(&mut *recipe, is_due);
-            self.threads[thread].recipe = Some(recipe);
+            Program { world: self, thread }.go_on(&mut machine, is_due);
+            self.threads[thread].machine = Some(machine);
         }
     }
 }
 
-/// Stands in for the library's composite, which has mutexes and the keep-alive thread.
-struct Composite<'a> {
+/// One thread in its world. It gives the library's machine its parts, and hears its outcomes.
+struct Program<'a> {
     world: &'a mut World,
     thread: usize,
 }
 
-impl Composite<'_> {
-    fn go_on(&mut self, recipe: &mut (dyn Recipe + 'static), is_due: bool) -> Doing {
-        let (thread, now) = (self.thread, self.world.now);
-        let role = self.world.plan.roles[thread].clone();
-        let limit = match self.world.threads[thread].doing {
-            Doing::Acquiring(_) if self.world.threads[thread].cancelled_at <= now => {
-                self.world.judge.vanished(thread);
-                recipe.fail(self, &cancelled_error());
-                return self.rest(&role);
+impl Program<'_> {
+    fn go_on(&mut self, machine: &mut CompositeMachine, is_due: bool) {
+        let Thread { doing, cancelled_at, .. } = self.world.threads[self.thread];
+        match doing {
+            Doing::Idle { .. } if is_due => self.begin(machine),
+            Doing::Acquiring if cancelled_at <= self.world.now => {
+                self.world.judge.vanished(self.thread);
+                machine.fail(cancelled_error(), self, |program, _| program.rest());
             }
-            Doing::Acquiring(limit) => limit,
-            Doing::Idle { .. } if is_due => {
-                self.world.trace(|| format!("thread {thread} begins: {role:?}"));
-                self.world.judge.begun(thread, now);
-                let cancel_after = role.pace.and_then(|pace| pace.cancel_after);
-                self.world.threads[thread].cancelled_at =
-                    cancel_after.map_or(Moment::MAX, |span| now + span);
-                recipe.reset(self);
-                Limit::of(role.wait, self.now())
-            }
-            Doing::Holding { .. } if is_due || self.loss().is_some() => {
-                self.world.trace(|| format!("thread {thread} releases"));
-                self.world.judge.ended(thread);
-                self.give_up_from(0);
-                recipe.released(self);
-                return self.rest(&role);
-            }
-            doing => return doing,
-        };
-        match recipe.step(self, limit) {
-            Ok(None) => Doing::Acquiring(limit),
-            Ok(Some(granted)) => {
+            _ => {}
+        }
+        machine.follow_parts(self, Self::hear);
+        if is_due && matches!(doing, Doing::Holding { .. } | Doing::Stopping { .. }) {
+            self.release(machine);
+        }
+    }
+
+    fn role(&self) -> &Role {
+        &self.world.plan.roles[self.thread]
+    }
+
+    fn begin(&mut self, machine: &mut CompositeMachine) {
+        let Role { wait, pace, .. } = *self.role();
+        let now = self.world.now;
+        self.world.trace(|| format!("thread {} begins: {:?}", self.thread, self.role()));
+        self.world.judge.begun(self.thread, now);
+        let own = &mut self.world.threads[self.thread];
+        own.cancelled_at =
+            pace.and_then(|pace| pace.cancel_after).map_or(Moment::MAX, |span| now + span);
+        own.doing = Doing::Acquiring;
+        machine.begin(wait, self);
+    }
+
+    fn hear(&mut self, outcome: Outcome) {
+        let thread = self.thread;
+        let now = self.world.now;
+        match outcome {
+            Outcome::Granted(granted) => {
                 self.world.trace(|| format!("thread {thread} gets {:?}", granted.slots));
                 self.world.judge.granted(thread, &granted.slots, now);
-                self.begin_periods();
-                Doing::Holding {
-                    until: now + self.world.dice.between(role.work / 2, role.work * 3 / 2),
-                }
+                let work = self.role().work;
+                let until = now + self.world.dice.between(work / 2, work * 3 / 2);
+                self.world.threads[thread].doing = Doing::Holding { until };
             }
-            Err(error) => {
+            Outcome::Failed(error) => {
                 self.world.trace(|| format!("thread {thread} fails: {error}"));
                 self.world.judge.failed(thread, &error, now);
-                recipe.fail(self, &error);
-                self.rest(&role)
+                self.rest();
+            }
+            Outcome::Lost(loss) => {
+                self.world.trace(|| format!("thread {thread} loses: {}", loss.message));
+                self.world.judge.lost(thread, &loss, now);
+                // The thread hears of the loss in the step in which it happens, or in the next.
+                self.world.threads[thread].doing = Doing::Stopping { until: now + GRACE - MS };
             }
         }
     }
 
-    fn rest(&mut self, role: &Role) -> Doing {
-        let until = match role.pace {
-            Some(pace) => pace.next(role.starts, self.world.now),
-            None => self.world.now + self.world.dice.below(2 * role.think + MS),
+    fn release(&mut self, machine: &mut CompositeMachine) {
+        self.world.trace(|| format!("thread {} releases", self.thread));
+        self.world.judge.ended(self.thread);
+        if machine.begin_release(self).is_ok() {
+            self.give_up_from(0);
+            machine.note_released(self);
+            machine.end_release();
+        }
+        self.rest();
+    }
+
+    fn rest(&mut self) {
+        let Role { pace, starts, think, .. } = *self.role();
+        let until = match pace {
+            Some(pace) => pace.next(starts, self.world.now),
+            None => self.world.now + self.world.dice.below(2 * think + MS),
         };
-        Doing::Idle { until }
+        self.world.threads[self.thread].doing = Doing::Idle { until };
     }
 
-    fn begin_periods(&mut self) {
-        let period = span(self.world.plan.period);
-        for part in self.world.threads[self.thread].parts.clone().into_values() {
-            if !period.is_zero()
-                && let Some(Action::Call(line, attempt, call)) =
-                    self.world.change(part, |machine, now| machine.begin_period(period, true, now))
-            {
-                self.world.call(part, line, attempt, call);
-            }
-        }
+    /// The world's numbers of the parts that are built. A machine that does not hold ignores the
+    /// calls that are meant for a hold.
+    fn all_built(&self) -> Vec<usize> {
+        self.world.threads[self.thread].parts.values().copied().collect()
     }
 
     fn built(&self, part: usize) -> Option<usize> {
@@ -245,7 +277,36 @@ impl Composite<'_> {
     }
 }
 
-impl Parts for Composite<'_> {
+impl HeldParts for Program<'_> {
+    fn begin_periods(&mut self, span: Duration) {
+        for part in self.all_built() {
+            if let Some(Action::Call(line, attempt, call)) =
+                self.world.change(part, |machine, now| machine.begin_period(span, true, now))
+            {
+                self.world.call(part, line, attempt, call);
+            }
+        }
+    }
+
+    fn limit_holds(&mut self, span: Duration) {
+        for part in self.all_built() {
+            self.world.change(part, |machine, now| machine.limit_hold(span, now.uptime));
+        }
+    }
+
+    fn release_at(&mut self, time: Instant) {
+        for part in self.all_built() {
+            let _ = self
+                .world
+                .change(part, |machine, now| machine.release(None, Release::At(time), now));
+        }
+    }
+
+    /// A needless wake-up does no harm here.
+    fn stop_waking(&mut self) {}
+}
+
+impl Parts for Program<'_> {
     fn now(&self) -> Instant {
         self.world.clock.instant(self.world.now)
     }
@@ -352,8 +413,10 @@ impl Parts for Composite<'_> {
         built.filter_map(|part| parts[*part].machine.take_errand(failure)).collect()
     }
 
-    fn are_scouts_out(&self, semaphore: &str) -> bool {
-        self.world.hosts[self.world.plan.roles[self.thread].host].scouts.are_out(semaphore)
+    fn are_scouts_out(&mut self, semaphore: &str) -> bool {
+        let waker = self.waker();
+        let host = self.role().host;
+        self.world.hosts[host].scouts.are_out(semaphore, waker)
     }
 
     fn send_scouts(&mut self, errands: Vec<Errand>, occasion: Occasion) {

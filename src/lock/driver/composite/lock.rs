@@ -4,8 +4,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use super::machine::{CompositeMachine, Outcome};
 use super::parts::{BuiltParts, loss_of_whole};
-use super::recipe::{Granted, Limit, Parts, Plan, Recipe};
+use super::recipe::{Granted, Plan};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::mutex::lock;
@@ -19,12 +20,10 @@ use crate::lock::driver::lingering::LingeringLocks;
 use crate::lock::driver::lock_core::LockCore;
 use crate::lock::driver::lockable::Lockable;
 use crate::lock::driver::operation::Operation;
-use crate::lock::state::{
-    HoldId, Release, cancelled_error, in_use_error, lost_error, not_held_error,
-};
+use crate::lock::state::{HoldId, Release, cancelled_error, lost_error, not_held_error};
 use crate::protocol::Mode;
 use crate::protocol::hold::Certainty;
-use crate::runtime::{Task, uptime};
+use crate::runtime::Task;
 
 /// A lock object that is made of several ordinary locks.
 pub(crate) struct Composite {
@@ -40,21 +39,8 @@ pub(crate) struct Composite {
 }
 
 struct Inner {
-    state: State,
-    recipe: Box<dyn Recipe>,
+    machine: CompositeMachine,
     parts: BuiltParts,
-    /// The parts of the latest grant, with the numbers of their holds. Kept after a loss, so that
-    /// their periods can be given back.
-    granted: Vec<(Arc<LockCore>, HoldId)>,
-}
-
-enum State {
-    Idle,
-    Acquiring(Limit),
-    Held,
-    Releasing,
-    /// This state lasts until a release has returned the loss, or until the next acquire begins.
-    Lost(Loss),
 }
 
 /// A hold of a composite.
@@ -78,12 +64,8 @@ impl Composite {
         let mut parts =
             BuiltParts::new(pool.clone(), handle.clone(), alarm.clone(), plan.blueprint);
         parts.build(built)?;
-        let inner = Mutex::new(Inner {
-            state: State::Idle,
-            recipe: plan.recipe,
-            parts,
-            granted: Vec::new(),
-        });
+        let machine = CompositeMachine::new(plan.recipe, &handle.options);
+        let inner = Mutex::new(Inner { machine, parts });
         Ok(Arc::new(Self { handle, pool: pool.clone(), alarm, inner, grant: Mutex::default() }))
     }
 
@@ -95,90 +77,57 @@ impl Composite {
             return Err(Error::new(Status::Invalid, text));
         }
         let mut inner = lock(&self.inner);
-        let previous = match inner.state {
-            State::Lost(_) => PreviousHold::Lost,
-            _ => PreviousHold::Released,
+        let previous = match inner.machine.loss() {
+            Some(_) => PreviousHold::Lost,
+            None => PreviousHold::Released,
         };
+        let mut own_wait = wait;
         let hold = self.handle.begin(previous, wait, |_, wait| {
-            if !matches!(inner.state, State::Idle | State::Lost(_)) {
-                return Err(in_use_error());
-            }
-            self.alarm.start(self.clone())?;
-            inner.state = State::Acquiring(Limit::of(wait, Instant::now()));
-            inner.granted.clear();
-            Ok(())
+            inner.machine.check_unused()?;
+            own_wait = wait;
+            self.alarm.start(self.clone())
         })?;
         report();
-        let Inner { recipe, parts, .. } = &mut *inner;
-        recipe.reset(parts);
+        let Inner { machine, parts } = &mut *inner;
+        parts.latest_holds.clear();
+        machine.begin(own_wait, parts);
         self.follow_parts(&mut inner);
         Ok(hold)
     }
 
-    /// Lets the recipe continue the acquire, or checks whether a part of the hold is lost.
-    fn follow_parts(&self, inner: &mut Inner) {
+    fn follow_parts(&self, Inner { machine, parts }: &mut Inner) {
         // Clear the timer before reading the parts. Clearing it afterwards would drop the wake-up
         // of a change in between.
         self.alarm.set(None);
-        match inner.state {
-            State::Acquiring(limit) => match inner.recipe.step(&mut inner.parts, limit) {
-                Ok(None) => {}
-                Ok(Some(granted)) => self.grant(inner, granted),
-                Err(error) => self.fail(inner, error),
-            },
-            State::Held => {
-                if let Some(loss) = inner.parts.loss() {
-                    self.lose(inner, loss);
+        machine.follow_parts(parts, |parts, outcome| self.report(parts, outcome));
+    }
+
+    fn cancel_acquire(&self, Inner { machine, parts }: &mut Inner) {
+        if machine.is_acquiring() {
+            machine.fail(cancelled_error(), parts, |parts, outcome| self.report(parts, outcome));
+        }
+    }
+
+    /// Tells the program what the machine has decided.
+    fn report(&self, parts: &mut BuiltParts, outcome: Outcome) {
+        match outcome {
+            Outcome::Granted(Granted { main, slots }) => {
+                let token = main.and_then(|main| parts.core(main)?.fencing_token());
+                let cores = parts.granted();
+                parts.latest_holds =
+                    cores.iter().map(|core| (core.clone(), core.handle.latest_hold())).collect();
+                *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slots }));
+                self.handle.acquired(Ok(()));
+            }
+            Outcome::Failed(error) => self.handle.acquired(Err(error)),
+            Outcome::Lost(loss) => {
+                let grant = lock(&self.grant).take();
+                self.handle.tally.holds_no_more();
+                if let Some(grant) = &grant {
+                    self.note_limit_of_parts(grant, &loss);
                 }
+                self.handle.lose(loss);
             }
-            _ => {}
-        }
-    }
-
-    fn grant(&self, inner: &mut Inner, Granted { main, slots }: Granted) {
-        let token = main.and_then(|main| inner.parts.core(main)?.fencing_token());
-        let cores = inner.parts.granted();
-        let period = self.handle.options.hold_at_least;
-        if !period.is_zero() {
-            for core in &cores {
-                core.begin_period(period, true);
-            }
-        }
-        let (limit, granted_at) = (self.handle.options.hold_at_most, uptime());
-        if !limit.is_zero() {
-            for core in &cores {
-                core.change(&mut core.inner(), |machine, _| machine.limit_hold(limit, granted_at));
-            }
-        }
-        inner.granted =
-            cores.iter().map(|core| (core.clone(), core.handle.latest_hold())).collect();
-        *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slots }));
-        inner.state = State::Held;
-        self.handle.acquired(Ok(()));
-    }
-
-    /// Gives up all parts, and ends the acquire with this error.
-    fn fail(&self, inner: &mut Inner, error: Error) {
-        self.alarm.end();
-        inner.recipe.fail(&mut inner.parts, &error);
-        inner.state = State::Idle;
-        self.handle.acquired(Err(error));
-    }
-
-    /// Ends the hold because one part is lost. The other parts stay held for the grace, while the
-    /// program stops its work.
-    fn lose(&self, inner: &mut Inner, loss: Loss) {
-        self.alarm.end();
-        let grant = lock(&self.grant).take();
-        self.handle.tally.holds_no_more();
-        if let Some(grant) = &grant {
-            self.note_limit_of_parts(grant, &loss);
-        }
-        inner.state = State::Lost(loss.clone());
-        self.handle.lose(loss);
-        let end = Instant::now() + self.handle.options.grace_period();
-        for core in grant.iter().flat_map(|grant| &grant.cores) {
-            let _ = core.clone().release(None, Release::At(end)).wait();
         }
     }
 
@@ -198,25 +147,19 @@ impl Composite {
 
     fn begin_release(&self, only: Option<HoldId>, how: Release) -> Result<Arc<Grant>> {
         let mut inner = lock(&self.inner);
-        if let State::Held = inner.state {
+        if inner.machine.is_held() {
             self.follow_parts(&mut inner);
         }
         if only.is_some_and(|hold| hold != self.handle.latest_hold()) {
             return Err(not_held_error());
         }
+        let Inner { machine, parts } = &mut *inner;
         if how != Release::Abandon {
-            inner.granted.clear();
+            parts.latest_holds.clear();
         }
-        if let State::Lost(loss) = &inner.state {
-            let error = lost_error(loss);
-            inner.state = State::Idle;
-            return Err(error);
-        }
-        let grant = lock(&self.grant).take().ok_or_else(not_held_error)?;
+        machine.begin_release(parts)?;
         self.handle.tally.holds_no_more();
-        inner.state = State::Releasing;
-        self.alarm.end();
-        Ok(grant)
+        lock(&self.grant).take().ok_or_else(not_held_error)
     }
 
     fn end_release(&self, grant: &Grant, outcome: Result<()>) -> Result<()> {
@@ -228,20 +171,20 @@ impl Composite {
             && let Some(loss) = grant.cores.iter().find_map(loss_of)
         {
             self.note_limit_of_parts(grant, &loss);
-            self.lose(&mut inner, loss);
+            self.handle.lose(loss);
             self.handle.take_loss(self.handle.latest_hold());
         }
-        inner.state = State::Idle;
+        inner.machine.end_release();
         outcome
     }
 
     fn end_check(&self, grant: Option<Arc<Grant>>, outcome: Result<()>) -> Result<()> {
         let mut inner = lock(&self.inner);
-        if let State::Held = inner.state {
+        if inner.machine.is_held() {
             self.follow_parts(&mut inner);
         }
-        match (&inner.state, grant.zip(self.held())) {
-            (State::Lost(loss), _) => Err(lost_error(loss)),
+        match (inner.machine.loss(), grant.zip(self.held())) {
+            (Some(loss), _) => Err(lost_error(loss)),
             (_, Some((checked, now))) if Arc::ptr_eq(&checked, &now) => outcome,
             _ => Err(not_held_error()),
         }
@@ -273,16 +216,14 @@ impl Lockable for Composite {
 
     fn cancel(&self, only: Option<HoldId>) {
         let mut inner = lock(&self.inner);
-        if matches!(inner.state, State::Acquiring(_))
-            && only.is_none_or(|hold| hold == self.handle.latest_hold())
-        {
-            self.fail(&mut inner, cancelled_error());
+        if only.is_none_or(|hold| hold == self.handle.latest_hold()) {
+            self.cancel_acquire(&mut inner);
         }
     }
 
     fn blocks_a_thread(&self, hold: HoldId) -> bool {
         let inner = lock(&self.inner);
-        matches!(inner.state, State::Acquiring(_))
+        inner.machine.is_acquiring()
             && hold == self.handle.latest_hold()
             && !self.handle.is_started()
     }
@@ -327,13 +268,13 @@ impl Lockable for Composite {
         let inner = lock(&self.inner);
         let is_meant = match only {
             Some(hold) => hold == self.handle.latest_hold(),
-            None => matches!(inner.state, State::Held | State::Lost(_)),
+            None => inner.machine.is_held() || inner.machine.loss().is_some(),
         };
         if !is_meant {
             return false;
         }
         let mut had_period = false;
-        for (core, hold) in &inner.granted {
+        for (core, hold) in &inner.parts.latest_holds {
             had_period |= core.remove_period(Some(*hold));
         }
         had_period
@@ -348,8 +289,8 @@ impl Lockable for Composite {
         let releases =
             Operation::on_all(grant.cores.iter().rev(), |core| core.send_release(None, how));
         {
-            let Inner { recipe, parts, .. } = &mut *lock(&self.inner);
-            recipe.released(parts);
+            let Inner { machine, parts } = &mut *lock(&self.inner);
+            machine.note_released(parts);
         }
         releases.map(move |outcome| self.end_release(&grant, outcome))
     }
@@ -357,9 +298,7 @@ impl Lockable for Composite {
     fn begin_close(&self) -> Retired<Result<()>> {
         let mut inner = lock(&self.inner);
         let retired = self.handle.begin_close();
-        if let State::Acquiring(_) = inner.state {
-            self.fail(&mut inner, cancelled_error());
-        }
+        self.cancel_acquire(&mut inner);
         retired
     }
 }
@@ -373,11 +312,8 @@ impl Task for Composite {
     }
 
     fn abandon(&self, why: &str) {
-        let (mut inner, error) = (lock(&self.inner), Error::new(Status::Internal, why));
-        match inner.state {
-            State::Acquiring(..) => self.fail(&mut inner, error),
-            State::Held => self.lose(&mut inner, Loss::of(LossReason::Internal, &error)),
-            _ => {}
-        }
+        let Inner { machine, parts } = &mut *lock(&self.inner);
+        let error = Error::new(Status::Internal, why);
+        machine.abort(error, parts, |parts, outcome| self.report(parts, outcome));
     }
 }

@@ -2,9 +2,10 @@
 //! `recipes` says which parts make a hold. This folder does the rest: the timeout, cancellation,
 //! loss, callbacks and events.
 //!
-//! Start with `recipe`, then read `lock`.
+//! Start with `recipe`, then read `machine`, which decides, and `lock`, which has the mutexes.
 
 mod lock;
+pub(crate) mod machine;
 mod mailbox;
 mod parts;
 pub(crate) mod recipe;
