@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::LockOptions;
 use crate::connection::session::Errand;
-use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe};
+use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe, Refusals, Refused, hash_of};
 use crate::protocol::{Mode, Names};
 
 /// The most names that a lock set can have.
@@ -20,6 +21,9 @@ const FEW_NAMES: usize = 4;
 /// How many locks a set asks for at once after a wait. Few, because it gives up the later ones
 /// whenever it has to wait again.
 const AFTER_WAIT: usize = 4;
+/// For how long at most a client expects that others have a lock which its set has released. A wrong
+/// guess costs a round trip.
+const RIVALS_REMEMBERED: Duration = Duration::from_secs(1);
 /// How long a set waits before it starts over, after it has given up all its locks because one
 /// could not use the server.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -72,7 +76,8 @@ impl Client {
             return invalid("a lock set needs at least one name".into());
         };
         let part = |(name, mode): (&String, &Mode)| Ok((self.names_of(name)?, *mode));
-        let plan = plan(modes.iter().map(part).collect::<Result<_>>()?, options.clone());
+        let locks = modes.iter().map(part).collect::<Result<_>>()?;
+        let plan = plan(locks, options.clone(), self.refusals.clone());
         let pool = if modes.len() > FEW_NAMES {
             self.sharing_pool()
         } else {
@@ -83,9 +88,10 @@ impl Client {
 }
 
 /// Returns the plan of a set. `locks` has to be sorted by name.
-pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions) -> Plan {
+pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions, refusals: Arc<Refusals>) -> Plan {
     let recipe = InOrder {
         count: locks.len(),
+        rivals: Rivals::at(&locks, refusals),
         patience: options.unavailable_timeout,
         fails_when_locked: options.fail_when_locked,
         step: Step::Start,
@@ -101,6 +107,7 @@ pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions) -> Plan {
 /// only the locks before that one. Holding later ones could deadlock with another set.
 struct InOrder {
     count: usize,
+    rivals: Rivals,
     /// The set asks for several of its locks at once. If one is neither granted nor known to be
     /// taken within this time, the set gives up the locks that follow it in the set's order, to
     /// avoid a deadlock. For the same time after its timeout, the set still takes locks that are
@@ -133,15 +140,58 @@ struct Batch {
     /// it.
     next: usize,
     since: Instant,
+    /// When the set asked for these locks.
+    asked_at: Instant,
     /// How many locks the next batch has. After a wait the batches start small and double, so that
     /// few joins are wasted.
     next_size: usize,
+}
+
+/// Remembers to which locks of the set others are about to come.
+///
+/// A worker that releases a set and asks for it again has to wait for the next worker. If it asked
+/// for all locks at once, it would keep the later ones from that worker, who needs them just then.
+struct Rivals {
+    /// The number of each exclusive lock but the last, and the hash of its name.
+    locks: Vec<(usize, u64)>,
+    refusals: Arc<Refusals>,
+}
+
+impl Rivals {
+    fn at(locks: &[(Names, Mode)], refusals: Arc<Refusals>) -> Self {
+        let earlier = locks.iter().enumerate().take(locks.len().saturating_sub(1));
+        let exclusive = earlier.filter(|(_, (_, mode))| *mode == Mode::Exclusive);
+        let locks = exclusive.map(|(part, (names, _))| (part, hash_of(names.channel()))).collect();
+        Self { locks, refusals }
+    }
+
+    /// Notes the first lock for which others have asked. The next worker probably takes as long as
+    /// this one has since `asked_at`, for its last locks and for its work.
+    fn note_release(&self, parts: &mut dyn Parts, asked_at: Instant) {
+        if let Some((_, hash)) = self.locks.iter().find(|(part, _)| parts.take_met(*part)) {
+            let now = parts.now();
+            let until = now + now.saturating_duration_since(asked_at).min(RIVALS_REMEMBERED);
+            self.refusals.note(Refused::Lock(*hash), now, until);
+        }
+    }
+
+    /// The first lock that is probably taken.
+    fn first_taken(&self, now: Instant) -> Option<usize> {
+        let is_taken = |hash| self.refusals.has(&Refused::Lock(hash), now);
+        self.locks.iter().find(|(_, hash)| is_taken(*hash)).map(|(part, _)| *part)
+    }
 }
 
 impl Recipe for InOrder {
     fn restart(&mut self, _: &mut dyn Parts) {
         self.step = Step::Start;
         self.insists_until = None;
+    }
+
+    fn released(&mut self, parts: &mut dyn Parts) {
+        if let Step::Taking(batch) = &self.step {
+            self.rivals.note_release(parts, batch.asked_at);
+        }
     }
 
     /// In a flood of cancels, each request can end while it still joins an earlier lock. A timeout
@@ -168,7 +218,8 @@ impl Recipe for InOrder {
                     // A set that does not wait takes its first lock alone. Otherwise two equal sets
                     // could take half each, and both fail.
                     let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
-                    let size = if is_try { 1 } else { self.count };
+                    let last = if is_try { Some(0) } else { self.rivals.first_taken(now) };
+                    let size = last.map_or(self.count, |last| last + 1);
                     Step::Taking(Batch::new(0..size, self.count, now))
                 }
                 Step::Taking(batch) => match batch.take(parts, limit, self.patience) {
@@ -212,7 +263,7 @@ impl Recipe for InOrder {
 
 impl Batch {
     fn new(range: Range<usize>, next_size: usize, now: Instant) -> Self {
-        Self { next: range.start, range, since: now, next_size }
+        Self { next: range.start, range, since: now, asked_at: now, next_size }
     }
 
     /// How long to keep asking for a lock that was just refused. Its holder may be another lock set

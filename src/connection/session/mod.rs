@@ -24,12 +24,14 @@ mod list_cache;
 mod mandate;
 mod master_check;
 mod membership;
+mod readers;
 mod request;
 mod scouts;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod session;
 mod sweeps;
 mod usage;
+mod waiters;
 mod writer_signs;
 
 pub use attempts::{Ask, OpResult, SessionOp};

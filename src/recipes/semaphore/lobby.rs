@@ -1,15 +1,19 @@
 //! The fast path of a semaphore: while nobody waits, clients skip the gate and look for free slots
 //! in parallel. That stores nothing on the server.
 
+use std::time::Duration;
+
 use super::config::{LOBBY, SemaphoreConfig};
 use super::queue::Entrance;
 use super::slot_attempt::{Outcome, SlotAttempt};
 use super::slot_count::{Counting, Scope, SlotCount};
 use crate::base::error::Result;
-use crate::lock::driver::{Limit, Parts};
+use crate::lock::driver::{Limit, Parts, Refused, hash_of};
 
 /// How many slots a client tries before it queues.
 const MOST_TRIES: usize = 16;
+/// For how long a client chooses slots at random, after another client has taken the one it chose.
+const SCATTERS_FOR: Duration = Duration::from_secs(60);
 
 /// How the fast path of a semaphore ends, in which a client tries free slots without queueing at
 /// the gate: with a slot, or with the client having to queue.
@@ -76,6 +80,8 @@ impl Lobby {
                         return Ok(Some(Exit::Queued(Entrance::AfterYielding)));
                     }
                     Some(Outcome::Taken) => {
+                        let now = parts.now();
+                        config.refusals.note(collision_at(config), now, now + SCATTERS_FOR);
                         self.tried.push(attempt.slot);
                         self.step = Step::Arriving;
                     }
@@ -84,8 +90,8 @@ impl Lobby {
         }
     }
 
-    /// Chooses the next step after a count. The first try takes the lowest free slot, and later
-    /// tries a random one, so that many clients do not all collide again.
+    /// Chooses the next step after a count. A client takes the lowest free slot. After a recent
+    /// collision it takes a random one, because each further collision costs four round trips.
     fn choose(
         &mut self,
         count: SlotCount,
@@ -108,9 +114,15 @@ impl Lobby {
             self.has_counted_sizes = true;
             self.step = Step::Arriving;
         } else {
-            let chance = if self.tried.is_empty() { 0 } else { parts.random() as usize };
+            let has_collided =
+                !self.tried.is_empty() || config.refusals.has(&collision_at(config), parts.now());
+            let chance = if has_collided { parts.random() as usize } else { 0 };
             self.step = Step::Trying(SlotAttempt::new(free[chance % free.len()], !has_own_size));
         }
         None
     }
+}
+
+fn collision_at(config: &SemaphoreConfig) -> Refused {
+    Refused::Slot(hash_of(&config.name))
 }

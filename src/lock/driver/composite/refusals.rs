@@ -1,8 +1,9 @@
-//! Remembers what was recently refused to a client's semaphores: a permit, or the script for
-//! offers. The client keeps this, because most programs make a new lock object for each acquire,
+//! Remembers what was recently refused to a client's semaphores and sets, or soon would be. The
+//! client keeps this, because most programs make a new lock object for each acquire,
 //! and each object would repeat the same costly commands.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Mutex;
 use std::time::Instant;
 
@@ -15,6 +16,15 @@ pub(crate) enum Refused {
     Offers,
     /// The holders have refused an attempt at the semaphore with this name and number of permits.
     Permit(String, u32),
+    /// Another client was quicker to take a free slot of the semaphore whose name has this hash.
+    Slot(u64),
+    /// A set has just released the lock whose name has this hash, and others were waiting for it.
+    Lock(u64),
+}
+
+/// Stands for a name in a refusal that only saves time, so that a collision does no harm.
+pub(crate) fn hash_of(name: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(name)
 }
 
 /// The recent refusals, each with the time at which it expires. Forgetting one is safe: the client
