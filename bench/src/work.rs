@@ -9,6 +9,7 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 pub const LEASE: Duration = Duration::from_secs(10);
 pub const RECONNECT: &str = "portalock with `reconnect`";
 pub const WOKEN: &str = "a key with BLPOP";
+pub const THREE_KEYS: &str = "3 keys in a script, retried after 1 ms";
 const WARM_UP: usize = 20;
 
 /// A lock on an open connection.
@@ -93,6 +94,43 @@ impl Peer for Woken {
     }
 }
 
+/// Three keys, of which a script takes all or none.
+struct ThreeKeys {
+    connection: redis::Connection,
+    keys: [String; 3],
+    acquire: redis::Script,
+    release: redis::Script,
+}
+
+impl ThreeKeys {
+    fn new(url: &str, name: &str) -> Self {
+        let acquire = "if redis.call('exists',unpack(KEYS))>0 then return 0 end \
+                       for _,key in ipairs(KEYS) do redis.call('set',key,ARGV[1],'px',ARGV[2]) end \
+                       return 1";
+        let release = "for _,key in ipairs(KEYS) do \
+                       if redis.call('get',key)==ARGV[1] then redis.call('del',key) end end";
+        Self {
+            connection: redis::Client::open(url).unwrap().get_connection().unwrap(),
+            keys: ["a", "b", "c"].map(|last| format!("{name}:{last}")),
+            acquire: redis::Script::new(acquire),
+            release: redis::Script::new(release),
+        }
+    }
+}
+
+impl Peer for ThreeKeys {
+    fn acquire(&mut self) {
+        let mut call = self.acquire.key(&self.keys);
+        call.arg("me").arg(LEASE.as_millis() as u64);
+        while !call.invoke::<bool>(&mut self.connection).unwrap() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+    fn release(&mut self) {
+        self.release.key(&self.keys).arg("me").invoke::<()>(&mut self.connection).unwrap();
+    }
+}
+
 struct Rslock {
     runtime: tokio::runtime::Runtime,
     manager: rslock::LockManager,
@@ -147,6 +185,7 @@ pub fn peer(who: &str, url: &str, name: &str) -> Box<dyn Peer> {
         }
         "minimal" => Box::new(Minimal::new(url, name)),
         WOKEN => Box::new(Woken::new(url, name)),
+        THREE_KEYS => Box::new(ThreeKeys::new(url, name)),
         "rslock" => Box::new(Rslock {
             runtime: tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap(),
             manager: rslock::LockManager::new(vec![url]),

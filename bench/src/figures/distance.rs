@@ -9,9 +9,9 @@ use super::{Bench, PING, SAMPLES_OF_MEDIAN, quantile, side_by_side, time};
 use crate::faults::etcd;
 use crate::postgres;
 use crate::process::{Server, Worker};
-use crate::work::{RECONNECT, now, peer};
+use crate::work::{RECONNECT, THREE_KEYS, now, peer};
 
-/// How the clients use portalock, and the most round trips for the hand-over of a lock.
+/// How the clients use portalock, and the most round trips for a hand-over.
 #[derive(Clone, Copy)]
 struct Usage {
     name: &'static str,
@@ -50,8 +50,8 @@ const USAGES: [Usage; 8] = [
     Usage { name: "portalock with fencing", fencing: true, most: 2.4, ..PLAIN },
     Usage { name: RECONNECT, reconnect: true, most: 2.4, ..PLAIN },
     Usage { name: "portalock with both", fencing: true, reconnect: true, most: 3.4, ..PLAIN },
-    Usage { name: "portalock, one permit of 8", kind: Kind::Permit, ..PLAIN },
-    Usage { name: "portalock, a set of 3 names", kind: Kind::Set, ..PLAIN },
+    Usage { name: "portalock, one permit of 8", kind: Kind::Permit, most: 2.4, ..PLAIN },
+    Usage { name: "portalock, a set of 3 names", kind: Kind::Set, most: 2.3, ..PLAIN },
 ];
 
 /// The time of each grant, and the client that got it.
@@ -75,7 +75,7 @@ impl Bench {
                 let grants = closed_loop(&url, usage, *clients, clients / 2 + 16 + samples);
                 let trips = hand_over(&grants[grants.len() - samples..]) / round_trip;
                 self.report.cell(usage.name, &column, format!("{trips:.2}"));
-                if *ms == 10 && usage.kind == Kind::Lock {
+                if *ms == 10 {
                     let words =
                         format!("at most {} round trips at 10 ms ({})", usage.most, usage.name);
                     self.report.target(&words, trips <= usage.most);
@@ -84,6 +84,7 @@ impl Bench {
             if *clients == 16 {
                 for (who, row) in [
                     ("minimal", "minimal, retried after 1 ms"),
+                    (THREE_KEYS, THREE_KEYS),
                     ("python-redis-lock", "python-redis-lock"),
                 ] {
                     let trips = hand_over(&processes(who, &url, *clients)) / round_trip;

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 use redis::Connection;
 
-use super::{Bench, OURS, side_by_side};
+use super::{Bench, OURS, side_by_side, time};
 use crate::dice::Dice;
 use crate::work::now;
 
-const CLIENTS: usize = 8;
 const SORTED_SET: &str = "a sorted set, retried after 100 ms";
 const TAKE_PERMIT: &str = "redis.call('zremrangebyscore', KEYS[1], 0, ARGV[2] - 10000) \
     return redis.call('zcard', KEYS[1]) < ARGV[3] + 0 and redis.call('zadd', KEYS[1], ARGV[2], ARGV[1])";
@@ -29,6 +28,8 @@ enum Subject {
 #[derive(Clone, Copy)]
 struct Load {
     round_trip: Duration,
+    /// The threads share these.
+    clients: usize,
     threads: usize,
     /// `None` for locks.
     permits: Option<u32>,
@@ -97,12 +98,13 @@ impl Bench {
         let (url, stem, mut options) =
             (self.server.distant_url(load.round_trip), now(), ClientOptions::new());
         options.shared_connection(subject == Subject::Ours { shares: true });
-        let clients = [(); CLIENTS].map(|()| Client::new(&url, options.clone()).unwrap());
+        let new_client = |_| Client::new(&url, options.clone()).unwrap();
+        let clients = Vec::from_iter((0..load.clients).map(new_client));
         let resumes_at = Instant::now() + load.stall;
         let window = resumes_at + load.warm_up..resumes_at + load.warm_up + load.length;
         let results = side_by_side(0..load.threads, |id| {
             let mut locker = match subject {
-                Subject::Ours { .. } => Locker::Ours(&clients[id % CLIENTS], None),
+                Subject::Ours { .. } => Locker::Ours(&clients[id % load.clients], None),
                 Subject::Polling(pause) => Locker::Polling(
                     redis::Client::open(&*url).unwrap().get_connection().unwrap(),
                     pause,
@@ -146,6 +148,7 @@ impl Bench {
             (self.pick((ms(3_000), ms(5_000)), (ms(0), ms(300))), Duration::ZERO);
         Load {
             round_trip: ms(10),
+            clients: 8,
             threads: 0,
             permits: None,
             names: 1,
@@ -186,7 +189,28 @@ impl Bench {
                 "after a stall, a permit takes at most 60 ms",
                 column != OURS || median <= 60e6,
             );
+            self.racing_permits(column, subject);
         }
+    }
+
+    /// Few permits are taken, but about one request comes in each round trip. The mean shows what
+    /// collisions cost, which a median would hide.
+    fn racing_permits(&mut self, column: &str, subject: Subject) {
+        let load = Load {
+            clients: 16,
+            threads: 16,
+            permits: Some(64),
+            work: ms(25),
+            think: ms(100),
+            ..self.usual_load()
+        };
+        let (waits, _) = self.under_load(subject, load);
+        let mean = waits.iter().sum::<u64>() as f64 / waits.len() as f64;
+        self.report.cell("mean wait of 16 clients for a free permit of 64", column, time(mean));
+        self.report.target(
+            "among others, a free permit takes at most 2.5 round trips",
+            column != OURS || mean <= 2.5 * load.round_trip.as_nanos() as f64,
+        );
     }
 
     pub fn service(&mut self) {

@@ -20,6 +20,7 @@ pub struct Grant {
     pub thread: usize,
     pub at: Moment,
     pub waited: Moment,
+    pub slots: Vec<u32>,
 }
 
 pub struct Judge {
@@ -162,7 +163,7 @@ impl Judge {
         for earlier in self.acquires.values_mut().filter(|other| other.begun + slack < begun) {
             earlier.passed_at.get_or_insert(now);
         }
-        self.grants.push(Grant { thread, at: now, waited: now - begun });
+        self.grants.push(Grant { thread, at: now, waited: now - begun, slots: slots.to_vec() });
     }
 
     pub fn failed(&mut self, thread: usize, error: &Error, now: Moment) {

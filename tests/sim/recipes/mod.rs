@@ -9,6 +9,7 @@ mod frozen;
 mod judge;
 mod losses;
 mod plan;
+mod rivals;
 mod threads;
 mod world;
 

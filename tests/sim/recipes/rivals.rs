@@ -1,0 +1,72 @@
+//! How many round trips sets and permits take while other clients want them too.
+
+use super::plan::{Kind, Plan, Role};
+use super::run;
+use super::world::World;
+use crate::agenda::{MS, Moment, SECOND};
+
+/// A packet takes so long that the simulator's steps of a millisecond hardly count.
+const DISTANCE: Moment = 49 * MS;
+const ROUND_TRIP: Moment = 100 * MS;
+/// By this time all clients have connected, and have met each other.
+const WARM: Moment = 10 * SECOND;
+const END: Moment = 30 * SECOND;
+
+/// Each role gets a host of its own.
+fn far_plan(roles: impl IntoIterator<Item = Role>) -> Plan {
+    let roles = roles.into_iter().enumerate().map(|(host, role)| Role { host, ..role });
+    let plan = Plan::calm(roles, END);
+    Plan { distances: vec![DISTANCE; plan.roles.len()], ..plan }
+}
+
+fn set_worker() -> Role {
+    Role { kind: Kind::Set(vec![0, 1, 2]), ..Role::busy(0, 1, MS) }
+}
+
+fn late_waits(world: &World) -> Vec<Moment> {
+    let late = world.judge.grants.iter().filter(|grant| grant.at > WARM);
+    late.map(|grant| grant.waited).collect()
+}
+
+fn mean_round_trips(waits: &[Moment]) -> f64 {
+    waits.iter().sum::<Moment>() as f64 / waits.len() as f64 / ROUND_TRIP as f64
+}
+
+#[test]
+fn a_busy_set_changes_hands_in_two_round_trips() {
+    for (workers, shares) in [(3, false), (3, true), (16, false), (16, true)] {
+        let world = run(Plan { shares, ..far_plan(vec![set_worker(); workers]) });
+
+        let hand_overs = late_waits(&world).len() as f64;
+        let trips = ((END - WARM) / ROUND_TRIP) as f64 / hand_overs;
+        assert!(trips <= 2.3, "{trips} round trips with {workers} workers, sharing: {shares}");
+    }
+}
+
+#[test]
+fn a_set_takes_one_round_trip_again_when_its_rivals_have_gone() {
+    let passer_by = Role { think: 1 << 50, ..set_worker() };
+    let world = run(far_plan([set_worker(), passer_by.clone(), passer_by]));
+
+    let trips = mean_round_trips(&late_waits(&world));
+    assert!(trips < 1.1, "{trips} round trips");
+}
+
+/// About one request comes in each round trip.
+#[test]
+fn racing_clients_get_a_free_permit_in_about_two_round_trips() {
+    let client = Role { think: 10 * ROUND_TRIP, ..Role::busy(0, 64, 2 * ROUND_TRIP) };
+    let world = run(far_plan(vec![client; 16]));
+
+    let trips = mean_round_trips(&late_waits(&world));
+    assert!(trips <= 2.5, "{trips} round trips");
+}
+
+#[test]
+fn clients_that_never_collide_get_the_lowest_slots() {
+    let keeper = |number| Role { starts: number * SECOND, ..Role::busy(0, 64, 600 * SECOND) };
+    let world = run(far_plan((0..3).map(keeper)));
+
+    let slots = Vec::from_iter(world.judge.grants.iter().map(|grant| grant.slots.clone()));
+    assert_eq!(slots, [[0], [1], [2]]);
+}
