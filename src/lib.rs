@@ -49,7 +49,7 @@ pub use doctor::TimeLimit;
 pub use doctor::{Finding, Severity};
 pub use observe::{
     Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Master, Member, Outlook, Pause,
-    Period, Permits, Reaped, ReapedConnection, Silence, UnknownSubscribers, View,
+    Period, Permits, Reaped, ReapedConnection, ReaperNews, Silence, UnknownSubscribers, View,
 };
 #[doc(inline)]
 pub use protocol::shape::MAX_PERMITS;
@@ -59,3 +59,6 @@ pub use recipes::{Election, MAX_SET_NAMES, Term};
 // For the command, which removes the password from a URL.
 #[doc(hidden)]
 pub use routing::normalize_url;
+// For the command, whose times for a job have to run on the clock of the lock's deadline.
+#[doc(hidden)]
+pub use runtime::uptime;

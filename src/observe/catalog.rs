@@ -63,11 +63,10 @@ pub(super) fn subscribed_channels(
     observer.ask(&["PUBSUB", command, BESIDE_LOCKS]);
     // Members of portalocker have no sharded channels, so they are no members in a cluster.
     if !in_cluster {
-        observer.ask(&["CLIENT", "LIST"]);
+        observer.ask(&["CLIENT", "LIST", "TYPE", "pubsub"]);
     }
     let beside = observer.reply()?;
-    // If the user may not run `CLIENT LIST`, the locks that only portalocker uses are left out.
-    let list = if in_cluster { None } else { observer.reply()?.text() };
+    let list = if in_cluster { None } else { read_subscribers(observer)? };
     if beside.reason() == Some(Reason::UnknownCommand) {
         observer.ask(&["ROLE"]);
         if texts(observer.reply()?) == ["sentinel"] {
@@ -81,6 +80,18 @@ pub(super) fn subscribed_channels(
         list.iter().flat_map(|list| client_list::lines(list)).filter(|one| one.is_subscribed);
     let foreign = subscribed.filter_map(|one| channel_of_member(one.name));
     Ok(own.chain(foreign).map(str::to_owned).collect())
+}
+
+/// Reads the reply to `CLIENT LIST TYPE pubsub`, and lists all clients if the server lacks that
+/// filter. `None` if the user may not list clients. The locks that only portalocker uses are then
+/// left out.
+fn read_subscribers(observer: &mut Observer) -> Result<Option<String>> {
+    let reply = observer.reply()?;
+    if matches!(reply.reason(), None | Some(Reason::Forbidden(_))) {
+        return Ok(reply.text());
+    }
+    observer.ask(&["CLIENT", "LIST"]);
+    Ok(observer.reply()?.text())
 }
 
 /// Checks directly whether the keys of one name exist, and those of all inner locks that it can

@@ -38,6 +38,7 @@ pub use patrol::ReapedConnection;
 pub use pause::Pause;
 pub use period::Period;
 pub use reap::Reaped;
+pub use reap_all::ReaperNews;
 pub use silence::{Candidate, Silence, UnknownSubscribers};
 pub use watch::LeaderWatch;
 #[cfg(feature = "simulation")]

@@ -9,10 +9,22 @@ use super::patrol::{Patrol, ReapedConnection};
 use crate::api::Client;
 use crate::base::error::Result;
 use crate::protocol::Names;
-use crate::redis::resp::Commands;
+use crate::redis::resp::{Commands, rule};
 
 /// How long the server has for each step. It may have to list very many connections.
 const SERVER_TIME: Duration = Duration::from_secs(10);
+
+/// What the reaper for all locks reports. Only the `portalock` command uses this.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum ReaperNews {
+    Reaped(ReapedConnection),
+    /// A round has left out this lock, and maybe others, because the user lacks this ACL rule.
+    Denied {
+        lock: String,
+        rule: String,
+    },
+}
 
 impl Client {
     /// For the command: pings all locks of a master, and reaps each member that stays silent for
@@ -24,11 +36,11 @@ impl Client {
         master: &Master,
         least_silence: Duration,
         repeats: bool,
-        report: &dyn Fn(ReapedConnection),
+        report: &dyn Fn(ReaperNews),
     ) -> Result<Duration> {
         let without_prefix = |reaped: ReapedConnection| {
             let locks = reaped.locks.iter().map(|lock| self.pool.name_in(lock).into()).collect();
-            report(ReapedConnection { locks, ..reaped });
+            report(ReaperNews::Reaped(ReapedConnection { locks, ..reaped }));
         };
         self.observe_all(master, SERVER_TIME, |observer| {
             // A missing right has to show now, and not only once a member is silent.
@@ -37,7 +49,7 @@ impl Client {
             commands.list_clients_by_id(&[1]);
             observer.server.send(commands);
             observer.client_list()?;
-            let locks = self.locks_with_members(observer)?;
+            let locks = self.locks_with_members(observer, report)?;
             observer.allow(SERVER_TIME);
             let mut patrol = Patrol::new(observer, least_silence);
             patrol.make_round(&locks)?;
@@ -47,7 +59,7 @@ impl Client {
                     return Ok(patrol.rest());
                 }
                 if repeats {
-                    let locks = self.locks_with_members(patrol.observer)?;
+                    let locks = self.locks_with_members(patrol.observer, report)?;
                     patrol.make_round(&locks)?;
                 }
             }
@@ -55,11 +67,17 @@ impl Client {
     }
 
     /// Leaves out the locks outside the client's prefix or the user's channels.
-    fn locks_with_members(&self, observer: &mut Observer) -> Result<Vec<Names>> {
-        let channels = subscribed_channels(observer, self.target().cluster().is_some())?;
+    fn locks_with_members(
+        &self,
+        observer: &mut Observer,
+        report: &dyn Fn(ReaperNews),
+    ) -> Result<Vec<Names>> {
+        let in_cluster = self.target().cluster().is_some();
+        let channels = subscribed_channels(observer, in_cluster)?;
         let names = channels.iter().filter_map(|channel| channel.strip_prefix(self.pool.prefix()));
         let locks = Vec::from_iter(names.filter_map(|name| self.names_of(name).ok()));
         let mut allowed = Vec::new();
+        let mut first_denied = None;
         for batch in locks.chunks(AT_ONCE) {
             observer.allow(SERVER_TIME);
             for names in batch {
@@ -68,8 +86,16 @@ impl Client {
             for names in batch {
                 if observer.is_allowed()? {
                     allowed.push(names.clone());
+                } else {
+                    first_denied.get_or_insert(names);
                 }
             }
+        }
+        if let Some(names) = first_denied {
+            report(ReaperNews::Denied {
+                lock: self.pool.name_in(names.channel()).to_owned(),
+                rule: rule::for_lock(rule::in_topology(rule::CHANNELS, in_cluster), names),
+            });
         }
         if let Some(names) = allowed.first() {
             observer.server.observe(names);

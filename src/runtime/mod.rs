@@ -18,7 +18,6 @@ pub(crate) use awaiting::Awaiting;
 pub(crate) use dispatch::{Dispatched, await_dispatch, dispatch, prepare_dispatch};
 pub(crate) use late_threads::spawn_when_possible;
 pub(crate) use thread::{KeepAlive, Task, Timer, spawn};
-pub use uptime::AtomicUptime;
-pub(crate) use uptime::uptime;
+pub use uptime::{AtomicUptime, uptime};
 pub(crate) use waker::Waker;
 pub(crate) use wakeups::{Wakeups, wake};

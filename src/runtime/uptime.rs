@@ -13,7 +13,7 @@ const CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
 const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
 
 /// The time since the start of the machine.
-pub(crate) fn uptime() -> Uptime {
+pub fn uptime() -> Uptime {
     // Call the C library, as `Instant` does, and not rustix, which bypasses it. Otherwise a tool
     // that replaces the C library's clocks, such as libfaketime, would change only one of the two
     // clocks.

@@ -176,3 +176,17 @@ fn the_log_is_written_only_on_request() {
     assert!(info.contains(" acquired channel=portalock-doctor-") && info.contains(" state=held "));
     assert!(info.contains(" holder=01") && debug.contains("Z debug: a check has come back "));
 }
+
+#[test]
+fn only_on_a_terminal_the_last_line_is_the_verdict() {
+    let server = Server::with(&[("maxmemory", "100mb"), ("maxmemory-policy", "volatile-lru")]);
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_portalock"));
+    command.args(["doctor", "--reconnect", &server.url()]);
+    let mut terminal = crate::pty::Pty::start(command, 80);
+
+    assert_eq!(terminal.finish(), Some(3));
+    let last = terminal.shown.lines().last().unwrap();
+    assert!(last.starts_with("verdict: danger; see the first "), "{}", terminal.shown);
+    let piped = doctor(&server.url(), &["--reconnect"]).run();
+    assert!(piped.code() == 3 && !piped.out.contains("verdict"), "{piped:?}");
+}

@@ -11,6 +11,8 @@ mod support;
 mod acl;
 mod addresses;
 mod advice;
+#[cfg(all(target_os = "linux", not(like_macos)))]
+mod asleep;
 mod attempts;
 mod blocked;
 mod campaign;

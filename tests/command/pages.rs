@@ -114,6 +114,7 @@ fn the_examples_in_the_help_run() {
 fn docs_command_md_lists_every_option_status_and_variable() {
     let server = Server::start();
     let page = std::fs::read_to_string(root().join("docs/command.md")).unwrap();
+    let recipes = std::fs::read_to_string(root().join("docs/command-recipes.md")).unwrap();
     // It has the exit statuses that stand for errors of the library.
     let trouble = std::fs::read_to_string(root().join("docs/trouble.md")).unwrap();
     let documented = options(&page);
@@ -135,8 +136,8 @@ fn docs_command_md_lists_every_option_status_and_variable() {
     }
     known.extend(["--unlock", "--no-fork"].map(str::to_owned));
     // In lines that run portalock, every option has to exist.
-    for line in page.lines().filter(|line| line.contains("portalock ") && line.starts_with("    "))
-    {
+    let lines = page.lines().chain(recipes.lines());
+    for line in lines.filter(|line| line.contains("portalock ") && line.starts_with("    ")) {
         let own = line.split(" -- ").next().unwrap().split(" -c ").next().unwrap();
         let unknown: Vec<_> = options(own).difference(&known).cloned().collect();
         assert!(unknown.is_empty(), "docs/command.md: {line}: {unknown:?}");

@@ -259,3 +259,42 @@ fn a_name_excludes_the_options_for_all_locks() {
         assert_eq!(portalock(&server).arg("reap").args(words).code(), 64, "{words:?}");
     }
 }
+
+#[test]
+fn a_watch_warns_once_of_the_locks_outside_its_rule() {
+    needs!(ChannelRules);
+    let servers = [Server::start()];
+    add_users(&servers);
+    let url = servers[0].tcp_url();
+    let outside = ["report", "ticket"].map(|name| lone_lock(&url, name));
+    for lock in &outside {
+        lock.try_acquire().unwrap();
+    }
+    let watch = start_watch(&url);
+
+    // A reap takes several rounds.
+    assert_reaps(&watch, &url, "jobs-inside");
+    let said = watch.err();
+    assert_eq!(said.lines().count(), 1, "{said}");
+    assert!(said.contains("\"report\"") && said.contains("(missing rule: &report*)"), "{said}");
+    assert_eq!(command(&login(&url, "reaper"), "reap --all").code(), 0);
+}
+
+#[test]
+fn a_round_lists_all_clients_only_if_the_server_cannot_select_the_subscribers() {
+    for lacks_filter in [false, true] {
+        let server = Server::start();
+        let (pieces, seen) = std::sync::mpsc::channel();
+        let proxy = Proxy::editing(server.port(), move |piece| {
+            if lacks_filter && piece.is_request() {
+                piece.replace("TYPE", "KIND");
+            }
+            _ = pieces.send(piece.text().into_owned());
+        });
+        let mut idle = server.connection();
+        redis::cmd("CLIENT").arg(&["SETNAME", "idle-client"]).exec(&mut idle).unwrap();
+
+        assert_eq!(command(&proxy.url(), "reap --all").code(), 0);
+        assert_eq!(seen.try_iter().collect::<String>().contains("idle-client"), lacks_filter);
+    }
+}

@@ -1,5 +1,6 @@
 //! `portalock doctor`: checks a server for problems that endanger locks.
 
+use std::io::{IsTerminal, stdout};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, Finding, LockOptions, Result, Severity, Stats, TimeLimit, Wait};
@@ -43,7 +44,7 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
     // whole timeout.
     let mut trial = (status(&findings) != exit::DANGER)
         .then(|| logging::muted(|| client.try_a_lock(arguments.lock.as_deref(), &limit)));
-    let verdict = trial.as_ref().map_or(SKIPPED, trial_word);
+    let trial_result = trial.as_ref().map_or(SKIPPED, trial_word);
     // A skipped trial must not change the exit status.
     findings.extend(
         trial.take_if(|trial| trial.severity != Severity::Fine && !trial.is_skipped_trial()),
@@ -54,9 +55,10 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let text = if arguments.json {
-        format!("{}\n", as_json(&findings, verdict, usage.as_ref()))
+        format!("{}\n", as_json(&findings, trial_result, usage.as_ref()))
     } else {
-        scope_line(client) + &as_text(&findings, trial.as_ref(), usage.as_ref())
+        let text = as_text(&findings, trial.as_ref(), usage.as_ref());
+        scope_line(client) + &text + &verdict_line(&findings, usage.as_ref())
     };
     print(&text)?;
     match usage {
@@ -102,12 +104,16 @@ fn rounds(client: &Client, name: &str, timeout: Duration) -> Result<()> {
 
 /// The exit status for the findings. A known problem counts more than an unclear one.
 fn status(findings: &[Finding]) -> u8 {
-    match findings.iter().map(|finding| finding.severity).max() {
-        Some(Severity::Danger) => exit::DANGER,
-        Some(Severity::Warning) => exit::CONFLICT,
-        Some(Severity::Unclear) => exit::UNCLEAR,
-        _ => exit::OK,
+    match worst(findings) {
+        Severity::Danger => exit::DANGER,
+        Severity::Warning => exit::CONFLICT,
+        Severity::Unclear => exit::UNCLEAR,
+        Severity::Fine => exit::OK,
     }
+}
+
+fn worst(findings: &[Finding]) -> Severity {
+    findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Fine)
 }
 
 fn word(severity: Severity) -> &'static str {
@@ -139,6 +145,22 @@ fn as_text(findings: &[Finding], trial: Option<&Finding>, usage: Option<&Usage>)
     findings.chain(trial).chain(usage.map(usage_as_text)).collect()
 }
 
+/// Repeats the worst severity, whose findings may have scrolled off the screen. Empty unless
+/// standard output is a terminal, so that scripts do not have to skip it.
+fn verdict_line(findings: &[Finding], usage: Option<&Usage>) -> String {
+    // If the acquires of `--stats` have failed, their error follows, and is the verdict.
+    let has_failed = usage.is_some_and(|usage| usage.outcome.is_err());
+    if !stdout().is_terminal() || has_failed {
+        return String::new();
+    }
+    let worst = worst(findings);
+    match findings.iter().filter(|finding| finding.severity == worst).count() {
+        _ if worst == Severity::Fine => "\nverdict: fine\n".to_owned(),
+        1 => format!("\nverdict: {}; see the first finding above\n", word(worst)),
+        count => format!("\nverdict: {}; see the first {count} findings above\n", word(worst)),
+    }
+}
+
 fn usage_as_text(usage: &Usage) -> String {
     let mut text = format!(
         "\nStatistics of this process, after {ROUNDS} acquires and releases of {}:\n",
@@ -159,7 +181,6 @@ fn numbers(stats: &Stats) -> Vec<(&'static str, u64)> {
 }
 
 fn as_json(findings: &[Finding], trial: &str, usage: Option<&Usage>) -> Value {
-    let worst = findings.iter().map(|finding| finding.severity).max();
     let one = |finding: &Finding| {
         json!({
             "subject": finding.subject,
@@ -172,7 +193,7 @@ fn as_json(findings: &[Finding], trial: &str, usage: Option<&Usage>) -> Value {
         })
     };
     json!({
-        "severity": word(worst.unwrap_or(Severity::Fine)),
+        "severity": word(worst(findings)),
         "findings": findings.iter().map(one).collect::<Vec<_>>(),
         "trial": trial,
         "stats": usage.map(|usage| Value::from_iter(numbers(&usage.stats))),

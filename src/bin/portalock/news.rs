@@ -170,7 +170,7 @@ impl Inbox {
             if until.is_some_and(|until| until <= Instant::now()) {
                 return None;
             }
-            self.wait(None, until);
+            self.wait(None, until.map(|until| until.saturating_duration_since(Instant::now())));
         }
     }
 
@@ -187,12 +187,12 @@ impl Inbox {
         self.arrived.extend(self.receiver.try_iter());
     }
 
-    /// Sleeps until an event may have come, until `other` can be read, or until the time `until`.
-    pub fn wait(&self, other: Option<BorrowedFd>, until: Option<Instant>) {
+    /// Sleeps until an event may have come, until `other` can be read, or for the time `left`.
+    pub fn wait(&self, other: Option<BorrowedFd>, left: Option<Duration>) {
         let Ok(events) = self.client.event_descriptor() else { return };
         // SAFETY: the descriptor belongs to the client, which lives longer than this call.
         let events = unsafe { BorrowedFd::borrow_raw(events) };
-        self.signals.wait(&Vec::from_iter(other.into_iter().chain([events])), until);
+        self.signals.wait(&Vec::from_iter(other.into_iter().chain([events])), left);
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Master, ReapedConnection};
+use portalock::{Client, Error, Master, ReapedConnection, ReaperNews};
 
 use crate::arguments::Reap;
 use crate::default_url::explain;
@@ -17,7 +17,7 @@ use crate::output::{plain, print, quote, say, span};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 enum News {
-    Reaped(ReapedConnection),
+    OfRound(ReaperNews),
     /// The thread of this master has ended, with the time until its next round.
     Ended(String, portalock::Result<Duration>),
 }
@@ -32,6 +32,7 @@ struct Rounds<'a> {
     /// The failures that were reported, until their master works again.
     told: BTreeMap<String, String>,
     has_worked: bool,
+    has_warned_of_rule: bool,
 }
 
 /// Prints each reap, until no client is silent, or with `--watch` for ever.
@@ -45,13 +46,15 @@ pub fn reap_all(client: &Client, arguments: &Reap) -> Outcome {
         due_at: BTreeMap::new(),
         told: BTreeMap::new(),
         has_worked: false,
+        has_warned_of_rule: false,
     };
     rounds.start_due()?;
     let mut looked_at = Instant::now();
     let mut outcome = Ok(exit::OK);
     while arguments.watch || !rounds.running.is_empty() {
         match inbox.recv_timeout(LOOK_EVERY) {
-            Ok(News::Reaped(reaped)) => _ = print(&line_of(&reaped))?,
+            Ok(News::OfRound(ReaperNews::Reaped(reaped))) => _ = print(&line_of(&reaped))?,
+            Ok(News::OfRound(ReaperNews::Denied { lock, rule })) => rounds.warn_once(&lock, &rule),
             Ok(News::Ended(master, result)) => match rounds.note_end(master, result) {
                 // The other masters finish their single round.
                 Err(failure) if !arguments.watch => outcome = Err(failure),
@@ -89,7 +92,7 @@ impl Rounds<'_> {
         let news = self.news.clone();
         let Reap { timeout, watch, .. } = *self.arguments;
         let started = std::thread::Builder::new().spawn(move || {
-            let report = |reaped| _ = news.send(News::Reaped(reaped));
+            let report = |of_round| _ = news.send(News::OfRound(of_round));
             let result = client.reap_all(&master, timeout, watch, &report);
             let _ = news.send(News::Ended(master.to_string(), result));
         });
@@ -110,6 +113,17 @@ impl Rounds<'_> {
                 Ok(())
             }
             Err(error) => self.bear(master, error),
+        }
+    }
+
+    /// The locks of other applications may be left out on purpose, so one warning is enough.
+    fn warn_once(&mut self, lock: &str, rule: &str) {
+        if !std::mem::replace(&mut self.has_warned_of_rule, true) {
+            say(&format!(
+                "this user may not check {}, so portalock skips it and all such locks \
+                 (missing rule: {rule})",
+                quote(lock)
+            ));
         }
     }
 

@@ -2,11 +2,13 @@
 
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::ptr::null;
-use std::time::Instant;
+use std::time::Duration;
 
+use portalock::protocol::Uptime;
+use portalock::uptime;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use signal_hook::iterator::backend::SignalDelivery;
@@ -154,13 +156,14 @@ impl Signals {
         self.delivery.pending().filter_map(|info| Notice::of(&info, self.terminal_session))
     }
 
-    /// Sleeps until a signal comes, until one of the files can be read, or until this time.
-    pub fn wait(&self, files: &[BorrowedFd], until: Option<Instant>) {
-        let all = files.iter().copied().chain([self.delivery.get_read().as_fd()]);
+    /// Sleeps until a signal comes, until one of the files can be read, or for the time `left`.
+    pub fn wait(&self, files: &[BorrowedFd], left: Option<Duration>) {
+        let left = left.and_then(|left| Timespec::try_from(left).ok());
+        let alarm = left.and_then(alarm_after);
+        let own = alarm.iter().map(AsFd::as_fd).chain([self.delivery.get_read().as_fd()]);
+        let all = files.iter().copied().chain(own);
         let mut all: Vec<_> =
             all.map(|file| PollFd::from_borrowed_fd(file, PollFlags::IN)).collect();
-        let left = until.map(|until| until.saturating_duration_since(Instant::now()));
-        let left = left.and_then(|left| Timespec::try_from(left).ok());
         // The parent may have blocked the signals. They are unblocked only here, so that the
         // command inherits the parent's mask. The handler writes to the pipe, so no signal is
         // missed between these calls.
@@ -168,6 +171,31 @@ impl Signals {
         let _ = poll(&mut all, left.as_ref());
         before.set();
     }
+}
+
+/// The time from now until a moment, or zero if that has passed.
+pub fn time_until(moment: Uptime) -> Duration {
+    moment.saturating_duration_since(uptime())
+}
+
+/// A descriptor that becomes readable after `left`. The timeout of `poll` stands still while the
+/// machine is suspended, so with that alone a job would run on after the machine wakes up.
+#[cfg(all(target_os = "linux", not(like_macos)))]
+fn alarm_after(left: Timespec) -> Option<OwnedFd> {
+    use rustix::time::{
+        Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create,
+        timerfd_settime,
+    };
+
+    let alarm = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC).ok()?;
+    let once = Itimerspec { it_interval: Timespec::default(), it_value: left };
+    timerfd_settime(&alarm, TimerfdTimerFlags::empty(), &once).ok()?;
+    Some(alarm)
+}
+
+#[cfg(not(all(target_os = "linux", not(like_macos))))]
+fn alarm_after(_: Timespec) -> Option<OwnedFd> {
+    None
 }
 
 /// A set of signals.

@@ -79,12 +79,13 @@ impl Parameters {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name =
                 &*percent_decode_str(name).decode_utf8_lossy().replace(['\t', '\r', '\n'], "");
+            let is_of_tls = tls::names().any(|its| its == name);
             if OPTIONS.contains(&name)
                 || go_redis::TIMEOUTS.contains(&name)
                 || login.contains(&name)
             {
                 taken.add(name, value)?;
-            } else if OF_ONE_KIND.contains(&name) || LOGIN.contains(&name) || tls::knows(name) {
+            } else if OF_ONE_KIND.contains(&name) || LOGIN.contains(&name) || is_of_tls {
                 kept.push(pair);
             } else if !IGNORED.contains(&name) && !go_redis::IGNORED.contains(&name) {
                 return Err(unknown(if may_be_password { "" } else { pair }));
@@ -196,6 +197,22 @@ mod tests {
             let (_, options) = Target::parse_with_options(&url, ClientOptions::new()).unwrap();
             assert_eq!(options.connect_timeout, Duration::from_millis(2500));
         }
+    }
+
+    /// The packaged crate has no manual.
+    #[cfg(feature = "all-tests")]
+    #[test]
+    fn the_table_of_the_manual_has_exactly_the_parameters_that_are_not_ignored() {
+        use std::collections::BTreeSet;
+
+        let page = include_str!("../../../docs/connecting.md");
+        let table = page.split_once("| parameter |").unwrap().1.split("\n\n").next().unwrap();
+        let first_cells = table.lines().skip(2).map(|row| row.split('|').nth(1).unwrap());
+        let listed = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+
+        let own = OPTIONS.into_iter().chain(LOGIN).chain(OF_ONE_KIND);
+        let known = own.chain(go_redis::TIMEOUTS).chain(tls::names());
+        assert_eq!(BTreeSet::from_iter(listed), BTreeSet::from_iter(known));
     }
 
     #[test]

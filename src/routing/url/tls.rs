@@ -69,9 +69,9 @@ pub(super) fn take(rest: &str, options: &TlsOptions) -> Result<(String, Option<T
     Ok((rest, Some(apply(&given, options)?)))
 }
 
-/// Whether a parameter is about TLS.
-pub(super) fn knows(name: &str) -> bool {
-    KNOWN.iter().any(|(known, _)| *known == name) || REFUSED.iter().any(|(known, _)| *known == name)
+/// All parameters that are about TLS.
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
+    KNOWN.iter().map(|(name, _)| *name).chain(REFUSED.iter().map(|(name, _)| *name))
 }
 
 /// Reads one parameter. `None` if it is not about TLS.

@@ -2,9 +2,10 @@
 //! and start its own job.
 
 use std::io::{IsTerminal, stderr};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use portalock::{Client, Lock, LockOptions};
+use portalock::protocol::Uptime;
+use portalock::{Client, Lock, LockOptions, uptime};
 
 use crate::arguments::Run;
 use crate::output::say;
@@ -55,19 +56,19 @@ pub struct Deadline<'a> {
     pub grace: Duration,
     /// The deadline when it was last read from the lock. The real deadline is earlier only if the
     /// library has shortened the session timeout since then.
-    seen: Instant,
+    seen: Uptime,
     /// The deadline in the worst case, in which the library has cut the session timeout to its
     /// minimum since the deadline was last read. It is assumed if the hold ends unexpectedly early.
     /// `None` if the library cannot shorten the session timeout.
-    earliest: Option<Instant>,
+    earliest: Option<Uptime>,
     /// When `--hold-at-most` ends the job, if a longer `--hold-at-least` keeps the lock beyond
     /// that. It caps the deadline.
-    latest: Option<Instant>,
+    latest: Option<Uptime>,
 }
 
 impl<'a> Deadline<'a> {
-    pub fn of(lock: &'a Lock, grace: Duration, may_shorten: bool, latest: Option<Instant>) -> Self {
-        let now = Instant::now();
+    pub fn of(lock: &'a Lock, grace: Duration, may_shorten: bool, latest: Option<Uptime>) -> Self {
+        let now = uptime();
         let mut deadline =
             Self { lock, grace, seen: now, earliest: may_shorten.then_some(now), latest };
         deadline.refresh();
@@ -78,13 +79,13 @@ impl<'a> Deadline<'a> {
     pub fn refresh(&mut self) -> bool {
         // Read the clock before the lock. A delay between the two then makes the deadline too
         // early, which is safe, and never too late.
-        let now = Instant::now();
+        let now = uptime();
         let most =
             self.latest.map_or(Duration::MAX, |latest| latest.saturating_duration_since(now));
         let left =
             self.lock.certain_for().map(|left| left.min(most)).filter(|left| !left.is_zero());
         if let Some((earliest, age)) = self.earliest.as_mut().zip(self.lock.verified_age()) {
-            *earliest = (now + SESSION_TIMEOUT).checked_sub(age).unwrap_or(now);
+            *earliest = (now + SESSION_TIMEOUT).saturating_sub(age);
         }
         self.seen = match (left, self.earliest) {
             (Some(left), _) => now + left,
@@ -100,16 +101,16 @@ impl<'a> Deadline<'a> {
     /// Sets the deadline to now at the latest, for a loss whose grace begins at once, such as an
     /// eviction.
     pub fn has_come(&mut self) {
-        self.seen = self.seen.min(Instant::now());
+        self.seen = self.seen.min(uptime());
     }
 
-    pub fn next_look(&self) -> Instant {
-        let now = Instant::now();
+    pub fn next_look(&self) -> Uptime {
+        let now = uptime();
         now + (self.seen.saturating_duration_since(now) / 8).clamp(MIN_INTERVAL, MAX_INTERVAL)
     }
 
     /// The last moment at which the job may run.
-    pub fn limit(&self) -> Instant {
+    pub fn limit(&self) -> Uptime {
         let grace = announced(self.grace);
         self.seen + (grace - (grace / 4).clamp(MIN_MARGIN, MAX_MARGIN))
     }

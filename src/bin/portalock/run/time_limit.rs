@@ -5,7 +5,10 @@
 //! timer of its own. The library then gets a limit just after the period, in case the job does not
 //! end.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use portalock::protocol::Uptime;
+use portalock::uptime;
 
 use crate::arguments::{MAX_SECONDS, Run};
 
@@ -29,7 +32,7 @@ pub fn of_hold(arguments: &Run) -> Duration {
 #[derive(Clone, Copy)]
 pub struct JobLimit {
     span: Duration,
-    pub ends: Instant,
+    pub ends: Uptime,
 }
 
 impl JobLimit {
@@ -37,13 +40,13 @@ impl JobLimit {
     /// limit anyway.
     pub fn begin(arguments: &Run) -> Option<Self> {
         let span = arguments.hold_at_most.filter(|span| *span < of_hold(arguments))?;
-        Some(Self { span, ends: Instant::now() + span })
+        Some(Self { span, ends: uptime() + span })
     }
 
     /// The message of the loss, if the limit is reached.
     pub fn loss(self) -> Option<String> {
         let ms = self.span.as_millis();
-        (self.ends <= Instant::now())
+        (self.ends <= uptime())
             .then(|| format!("the hold has reached its limit of {ms} ms (hold_at_most)"))
     }
 }

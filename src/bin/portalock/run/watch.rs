@@ -5,7 +5,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use portalock::{Lock, LossReason};
+use portalock::protocol::Uptime;
+use portalock::{Lock, LossReason, uptime};
 use rustix::process::Signal;
 
 use super::deadline::Deadline;
@@ -18,7 +19,7 @@ use crate::arguments::{OnLost, Run};
 use crate::failure::Failure;
 use crate::news::{Inbox, News};
 use crate::output::{quote, say};
-use crate::signals::Notice;
+use crate::signals::{Notice, time_until};
 
 /// After the command has stopped, how long the rest of the job may run before the guard stops it
 /// too. An editor needs a moment to restore the terminal.
@@ -41,9 +42,9 @@ enum Phase {
 /// When the job gets SIGKILL.
 enum Kill {
     Never,
-    At(Instant),
+    At(Uptime),
     /// The job has got its first SIGKILL at this time.
-    Since(Instant),
+    Since(Uptime),
     /// Some processes have outlasted SIGKILL, and the user has been told.
     InVain,
 }
@@ -149,19 +150,17 @@ impl<'a> Watch<'a> {
                     return (code, self.lost);
                 }
                 // Poll, because without /proc nothing reports the end of a process group.
-                Phase::Outlasting { .. } | Phase::Ending { .. } => {
-                    Some(Instant::now() + TIME_TO_DIE)
-                }
+                Phase::Outlasting { .. } | Phase::Ending { .. } => Some(uptime() + TIME_TO_DIE),
             };
             let limit = self.limit.map(|limit| limit.ends);
             let next =
                 [self.kill_if_due(), self.extend(), next_look, limit].into_iter().flatten().min();
-            inbox.wait(Some(self.job.guard.socket.as_fd()), next);
+            inbox.wait(Some(self.job.guard.socket.as_fd()), next.map(time_until));
         }
     }
 
     /// Tells the guard how long the job may run. Returns when to do it again.
-    fn extend(&mut self) -> Option<Instant> {
+    fn extend(&mut self) -> Option<Uptime> {
         let is_certain = self.deadline.refresh();
         let needs_lock = match self.arguments.on_lost {
             OnLost::Kill | OnLost::Stop => true,
@@ -212,7 +211,7 @@ impl<'a> Watch<'a> {
             Phase::Running(asked) => *asked = Some(notice),
             // The remaining processes stand for the command, so they decide what the signal means.
             Phase::Outlasting { .. } => {}
-            Phase::Ending { was_asked: true, .. } => self.kill_by(Instant::now()),
+            Phase::Ending { was_asked: true, .. } => self.kill_by(uptime()),
             Phase::Ending { was_asked, .. } => *was_asked = true,
         }
     }
@@ -229,7 +228,7 @@ impl<'a> Watch<'a> {
             return;
         }
         if self.arguments.on_lost != OnLost::Ignore {
-            let until = self.deadline.limit().min(Instant::now() + TIME_TO_STOP);
+            let until = self.deadline.limit().min(uptime() + TIME_TO_STOP);
             guard.socket.order(Order::RunUntil(Some(until)));
         }
         if self.job.processes.command.is_some() {
@@ -252,7 +251,7 @@ impl<'a> Watch<'a> {
         if reason == LossReason::Evicted || !self.arguments.is_plain() {
             self.deadline.has_come();
         }
-        let (now, limit) = (Instant::now(), self.deadline.limit());
+        let (now, limit) = (uptime(), self.deadline.limit());
         let then = match self.arguments.on_lost {
             OnLost::Ignore => "the command goes on without the lock",
             // The grace is over, so another client may already run its job. This job gets no time
@@ -318,12 +317,12 @@ impl<'a> Watch<'a> {
             self.job.end_remaining(passed_on.filter(has_asked_rest));
         }
         if self.arguments.on_lost.kills() {
-            self.kill_by(Instant::now() + self.deadline.grace);
+            self.kill_by(uptime() + self.deadline.grace);
         }
         self.phase = Phase::Ending { code: code_of(status), was_asked: false };
     }
 
-    fn kill_by(&mut self, time: Instant) {
+    fn kill_by(&mut self, time: Uptime) {
         match self.kill {
             Kill::Never => self.kill = Kill::At(time),
             Kill::At(other) => self.kill = Kill::At(time.min(other)),
@@ -332,8 +331,8 @@ impl<'a> Watch<'a> {
     }
 
     /// Kills the job if it is time. Returns when to call this again.
-    fn kill_if_due(&mut self) -> Option<Instant> {
-        let now = Instant::now();
+    fn kill_if_due(&mut self) -> Option<Uptime> {
+        let now = uptime();
         match self.kill {
             Kill::Never => return None,
             Kill::At(time) if now < time => return Some(time),

@@ -3,8 +3,9 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use portalock::protocol::Uptime;
 use portalock::{Mode, StoredEntry};
 use rustix::process::Pid;
 
@@ -19,7 +20,7 @@ pub enum Order {
     Start(Option<u64>),
     /// The job may run until this time, or without a limit. After it, the guard stops the job until
     /// it gets more time.
-    RunUntil(Option<Instant>),
+    RunUntil(Option<Uptime>),
     /// portalock is about to stop itself, because the command has stopped. Send it SIGCONT when the
     /// command runs again. The next `RunUntil` cancels this order.
     WakeMe,
@@ -49,9 +50,6 @@ pub struct Gone;
 /// transfer a list of reservations or slots.
 pub struct Socket {
     stream: UnixStream,
-    /// An `Instant` cannot be sent, so times are sent as nanoseconds since this one, which both
-    /// ends know.
-    epoch: Instant,
 }
 
 impl Socket {
@@ -59,8 +57,7 @@ impl Socket {
         let (one, other) = UnixStream::pair()?;
         one.set_nonblocking(true)?;
         other.set_nonblocking(true)?;
-        let epoch = Instant::now();
-        Ok((Self { stream: one, epoch }, Self { stream: other, epoch }))
+        Ok((Self { stream: one }, Self { stream: other }))
     }
 
     pub fn order(&self, order: Order) {
@@ -69,7 +66,7 @@ impl Socket {
             Order::Start(Some(token)) => self.send(1, token),
             Order::RunUntil(None) => self.send(2, 0),
             Order::RunUntil(Some(time)) => {
-                self.send(3, (time - self.epoch).as_nanos().try_into().unwrap_or(u64::MAX));
+                self.send(3, time.since_boot().as_nanos().try_into().unwrap_or(u64::MAX));
             }
             Order::WakeMe => self.send(4, 0),
             Order::Leave => self.send(5, 0),
@@ -87,7 +84,7 @@ impl Socket {
             0 => Some(Order::Start(None)),
             1 => Some(Order::Start(Some(value))),
             2 => Some(Order::RunUntil(None)),
-            3 => Some(Order::RunUntil(Some(self.epoch + Duration::from_nanos(value)))),
+            3 => Some(Order::RunUntil(Some(Uptime::after_boot(Duration::from_nanos(value))))),
             4 => Some(Order::WakeMe),
             5 => Some(Order::Leave),
             6 => serde_json::from_slice(&self.text(value)?).ok().map(Order::Slots),

@@ -2,9 +2,9 @@
 
 use std::io;
 use std::os::fd::AsFd;
-use std::time::Instant;
 
-use portalock::{Backoff, StoredEntry};
+use portalock::protocol::Uptime;
+use portalock::{Backoff, StoredEntry, uptime};
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, setpgid, setsid, wait,
 };
@@ -15,7 +15,7 @@ use crate::run::orphans;
 use crate::run::processes::Processes;
 use crate::run::spawn::{Setup, spawn};
 use crate::run::tree::{self, LOOK_EVERY, Process, Tree};
-use crate::signals::{Notice, Signals};
+use crate::signals::{Notice, Signals, time_until};
 
 /// The delays between attempts to kill the job. They grow, because a process of another user cannot
 /// be killed, and the attempts then go on until it exits.
@@ -81,7 +81,7 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
 
 /// Whether the job may run.
 enum RunLimit {
-    Until(Option<Instant>),
+    Until(Option<Uptime>),
     /// The time for which the job may run has passed, and the guard has stopped these processes of
     /// the job.
     Over(Vec<Process>),
@@ -135,15 +135,16 @@ impl Guarding<'_> {
                     }
                     self.collect();
                     let next = [self.stop_if_due(), self.wake_portalock()];
-                    signals.wait(&[self.socket.as_fd()], next.into_iter().flatten().min());
+                    let next = next.into_iter().flatten().min();
+                    signals.wait(&[self.socket.as_fd()], next.map(time_until));
                 }
             }
         }
     }
 
-    fn set_limit(&mut self, until: Option<Instant>) {
+    fn set_limit(&mut self, until: Option<Uptime>) {
         if let RunLimit::Over(stopped) = &mut self.limit {
-            if until.is_some_and(|until| until <= Instant::now()) {
+            if until.is_some_and(|until| until <= uptime()) {
                 // The job was stopped because its time to run was over, and the new time has passed
                 // too. Stop it again, because a shell may have sent it SIGCONT meanwhile.
                 return stopped.extend(self.job.tree.stop());
@@ -157,9 +158,9 @@ impl Guarding<'_> {
     }
 
     /// Stops the job if its time is over. Otherwise returns when it will be.
-    fn stop_if_due(&mut self) -> Option<Instant> {
+    fn stop_if_due(&mut self) -> Option<Uptime> {
         let RunLimit::Until(Some(until)) = self.limit else { return None };
-        if Instant::now() < until {
+        if uptime() < until {
             return Some(until);
         }
         self.limit = RunLimit::Over(self.job.tree.stop());
@@ -169,10 +170,10 @@ impl Guarding<'_> {
     /// After `WakeMe`, sends portalock SIGCONT if the command runs again, because somebody may have
     /// continued only the command. Returns when to repeat that: the signal has no effect if it
     /// comes before portalock has stopped.
-    fn wake_portalock(&self) -> Option<Instant> {
+    fn wake_portalock(&self) -> Option<Uptime> {
         (self.wakes_portalock && self.command != CommandState::Stopped).then(|| {
             let _ = kill_process(self.portalock, Signal::CONT);
-            Instant::now() + LOOK_EVERY
+            uptime() + LOOK_EVERY
         })
     }
 
