@@ -35,11 +35,13 @@ fn dots(
     let mut locks: Vec<_> = locks.iter().collect();
     locks.sort_by(|one, other| one.release.total_cmp(&other.release));
     let last = locks.len() - 1;
+    // The label of the slowest lock needs room to the right of its dot.
+    let end = 4.0 * locks[last].release;
     let mut chart = ChartBuilder::on(area)
         .margin(16)
         .x_label_area_size(22)
-        .y_label_area_size(120)
-        .build_cartesian_2d((2e4_f64..4e8).log_scale(), (0..last).into_segmented())?;
+        .y_label_area_size(140)
+        .build_cartesian_2d((2e4_f64..end).log_scale(), (0..last).into_segmented())?;
     chart
         .configure_mesh()
         .disable_y_mesh()

@@ -14,8 +14,12 @@ use crate::support::program::root;
 use crate::support::tls::{Authority, borrowed};
 use crate::support::{Server, die_with_parent, field, wait_until};
 
-const PAGES: [&str; 3] =
-    ["docs/choosing.md", "docs/command.md", "examples/systemd/portalock-worker.service"];
+const PAGES: [&str; 4] = [
+    "docs/choosing.md",
+    "docs/command.md",
+    "docs/command-recipes.md",
+    "examples/systemd/portalock-worker.service",
+];
 
 /// What the text of a recipe promises.
 #[derive(Clone, Copy, Debug, PartialEq)]

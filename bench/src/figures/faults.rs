@@ -28,9 +28,15 @@ const FAULTS: [Fault; 11] = [
     Fault::Restart,
     Fault::Replace,
 ];
-/// The locks whose time after a crash is in the README, each with the name of its place there.
-const HEADLINES: [(&str, &str); 4] =
-    [(OURS, "crash"), (RECONNECT, "crash-reconnect"), (KEY, "crash-key"), (ETCD, "crash-etcd")];
+/// The faults and locks whose times are in the README, each with the name of its place there.
+const HEADLINES: [(Fault, &str, &str); 6] = [
+    (Fault::Crash, OURS, "crash"),
+    (Fault::Crash, RECONNECT, "crash-reconnect"),
+    (Fault::Crash, KEY, "crash-key"),
+    (Fault::Crash, ETCD, "crash-etcd"),
+    (Fault::Partition, OURS, "dead-host"),
+    (Fault::Partition, KEY, "dead-host-key"),
+];
 
 impl Bench {
     pub fn faults(&mut self) {
@@ -61,9 +67,8 @@ impl Bench {
                 }
             }
         }
-        for (who, place) in HEADLINES {
-            let crashes = &cells[&(Fault::Crash.words(), who)];
-            self.report.headlines.push((place, longest_wait(crashes)));
+        for (fault, who, place) in HEADLINES {
+            self.report.headlines.push((place, longest_wait(&cells[&(fault.words(), who)])));
         }
         // With default settings a failover takes minutes, however few the runs are.
         if !self.quick {
@@ -116,14 +121,14 @@ impl Bench {
 }
 
 /// Returns the worst time until the next grant, or the summary if a run did not end in a hand-over.
-fn longest_wait(crashes: &[Outcome]) -> String {
-    let waits = crashes.iter().map(|outcome| match *outcome {
+fn longest_wait(outcomes: &[Outcome]) -> String {
+    let waits = outcomes.iter().map(|outcome| match *outcome {
         Outcome::HandedOver { next, .. } => Some(next),
         _ => None,
     });
     match waits.collect::<Option<Vec<_>>>().and_then(|waits| waits.into_iter().max()) {
         Some(worst) => time(worst as f64),
-        None => summary(crashes, true),
+        None => summary(outcomes, true),
     }
 }
 

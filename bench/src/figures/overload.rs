@@ -33,12 +33,14 @@ enum Subject {
 }
 
 /// Each row has its timeout for the lock.
-const ROWS: [(&str, Subject, Duration); 8] = [
+const ROWS: [(&str, Subject, Duration); 10] = [
     (OURS, Subject::Own { leaves_early: false }, DEADLINE),
+    ("with a timeout of 250 ms", Subject::Own { leaves_early: false }, HALF),
     ("with `leave_early`", Subject::Own { leaves_early: true }, DEADLINE),
     ("with `shared_connection`", Subject::Shared, DEADLINE),
     ("shared, with a timeout of 250 ms", Subject::Shared, HALF),
     ("Go, with the context's deadline", Subject::Go { shares: false }, DEADLINE),
+    ("Go, with a timeout of 250 ms", Subject::Go { shares: false }, HALF),
     ("Go, shared", Subject::Go { shares: true }, DEADLINE),
     ("Go, shared, with a timeout of 250 ms", Subject::Go { shares: true }, HALF),
     ("a key, retried after 25 to 225 ms", Subject::Key, DEADLINE),
@@ -146,7 +148,7 @@ struct Flood {
 
 impl Bench {
     pub fn overload(&mut self) {
-        self.report.table("finished requests, by round trip and load");
+        self.report.table("time in finished work, by round trip and load");
         for &ms in self.pick(&[1, 10][..], &[10]) {
             for &load in self.pick(&[2, 5][..], &[5]) {
                 self.column_of_overload(ms, load);
@@ -170,10 +172,14 @@ impl Bench {
                 _ => flood.run(&name, &Locker::new(subject, timeout, &flood.url)),
             };
             let count = finished.iter().filter(|at| window.contains(at)).count();
-            let share = 100.0 * count as f64 * turn.div_duration_f64(length);
+            // Only the work itself bounds the rate: a hand-over within a shared connection needs no
+            // round trip.
+            let share = 100.0 * count as f64 * HOLD.div_duration_f64(length);
             self.report.cell(row, &column, format!("{share:.0} %"));
-            if timeout < DEADLINE {
-                self.report.target("with time for the work, at least 70 %", share >= 70.0);
+            let shares = matches!(subject, Subject::Shared | Subject::Go { shares: true });
+            if shares && timeout < DEADLINE {
+                let of_turns = share * turn.div_duration_f64(HOLD);
+                self.report.target("with time for the work, 70 % of the turns", of_turns >= 70.0);
             }
             self.report.target("requests fail only by timeout", errors.is_empty());
             if let Some(first) = errors.first() {

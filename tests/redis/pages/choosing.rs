@@ -14,6 +14,10 @@ use crate::{LONG, client, failure, ms, status, wait};
 
 const PAGE: &str = include_str!("../../../docs/choosing.md");
 
+/// The silence counts from a waiter's next ping. That is due after `unavailable_timeout`, and goes
+/// out with a count, up to `check_interval` later.
+const UNTIL_NEXT_PING: Duration = Duration::from_millis(1_250);
+
 /// Reads a cell such as `0.75 s`.
 fn milliseconds(cell: &str) -> Option<u64> {
     let number = cell.strip_suffix(" s")?;
@@ -26,17 +30,20 @@ fn the_example_settings_are_valid_and_add_up() {
     let mut rows = 0;
     for line in PAGE.lines().filter(|line| line.starts_with("| ")) {
         let cells = line.trim_matches(['|', ' ']).split(" | ").skip(1);
+        let cells = cells.flat_map(|cell| cell.split(" to "));
         let Some(numbers) = cells.map(milliseconds).collect::<Option<Vec<_>>>() else {
             continue;
         };
-        let [session, grace, survives, passed] = numbers[..] else {
+        let [session, grace, survives, earliest, latest] = numbers[..] else {
             panic!("{line}");
         };
         LockOptions::new().session_timeout(ms(session)).unwrap().grace(ms(grace)).unwrap();
         let terms = HoldTimeouts::session(ms(session), ms(grace));
         assert_eq!(ms(survives), ms(session) - terms.check_every().unwrap(), "{line}");
         let silence = terms.reap_after() + drift_in(terms.reap_after());
-        assert_eq!(u128::from(passed), (silence.as_millis() + 50).next_multiple_of(100), "{line}");
+        let rounded = |time: Duration| (time.as_millis() as u64 + 50).next_multiple_of(100);
+        assert_eq!(earliest, rounded(silence), "{line}");
+        assert_eq!(latest, rounded(silence + UNTIL_NEXT_PING), "{line}");
         rows += 1;
     }
     assert_eq!(rows, 4);

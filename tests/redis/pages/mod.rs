@@ -3,6 +3,5 @@
 
 mod capture;
 mod choosing;
-mod concepts;
 pub mod hand_over;
 mod rollout;

@@ -1,5 +1,5 @@
-//! The examples in docs/command.md. Each runs in a folder of its own, with stand-ins for the user's
-//! programs.
+//! The examples on the pages of the command. Each runs in a folder of its own, with stand-ins for
+//! the user's programs.
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use crate::support::process::{LONG, Running};
 use crate::support::{Server, die_with_parent, wait_until};
 
 const PAGE: &str = "docs/command.md";
+const RECIPES: &str = "docs/command-recipes.md";
 
 /// An example that needs one of these programs is not run.
 const MISSING: [&str; 2] = ["terraform", "unicorn"];
@@ -84,6 +85,7 @@ fn write_program(path: &Path, text: &str) {
 /// first line.
 fn examples() -> Vec<Block> {
     let mut blocks = Page::read(Path::new(PAGE)).blocks();
+    blocks.extend(Page::read(Path::new(RECIPES)).blocks());
     blocks.retain(|block| {
         let is_shell = ["", "sh"].contains(&block.language.as_str());
         let is_synopsis = block.body.lines().next().is_some_and(|line| line.contains(" ["));
@@ -128,4 +130,48 @@ fn the_example_for_tests_takes_a_lock_and_simulates_a_loss() {
     run(&position, &mut example.shell(evict));
     let ended = holder.wait();
     assert_eq!(ended.code(), 75, "{position}: {ended:?}");
+}
+
+/// The run's process still exists after the loss, as a zombie does in a container.
+#[test]
+fn the_check_of_a_ci_job_passes_only_while_its_own_run_holds_the_lock() {
+    let text = Page::read(Path::new(RECIPES)).text;
+    let check = text.split_once("so check `").unwrap().1.split('`').next().unwrap();
+    let block = examples().into_iter().find(|block| block.body.contains("lock.held"));
+    let example = Example::new(block.expect("no example for a CI job"));
+    let start = |commands: &str| {
+        let mut shell = example.shell(commands);
+        die_with_parent(shell.stdin(Stdio::null()));
+        Running::start(&mut shell)
+    };
+    let passes = || start(check).wait().code() == 0;
+    assert!(!passes());
+
+    // The program after `exec` collects no child.
+    let step = start(&format!("touch busy\n{}echo held\nexec tail -f busy\n", example.block.body));
+    step.await_out("held");
+    assert!(passes());
+
+    assert!(example.server.kill_client(&example.server.member("deploy").unwrap()));
+    assert!(!passes());
+    let rival = start("exec portalock run --label 'ci other' deploy -c 'echo held; exec sleep 60'");
+    rival.await_out("held");
+    assert!(!passes());
+}
+
+#[test]
+fn old_links_to_the_recipes_of_the_command_lead_to_them() {
+    let page = Page::read(Path::new(PAGE));
+    let recipes = Page::read(Path::new(RECIPES)).anchors();
+    for anchor in [
+        "under-systemd",
+        "jobs-with-periods-that-must-not-overlap",
+        "terraform-and-opentofu",
+        "a-lock-across-the-steps-of-a-ci-job",
+        "a-command-that-replaces-itself",
+    ] {
+        let line = page.text.lines().find(|line| line.contains(&format!("<a id=\"{anchor}\">")));
+        assert!(line.is_some_and(|line| line.ends_with(&format!(".md#{anchor})"))), "{anchor}");
+        assert!(recipes.iter().any(|its| its == anchor), "{anchor}");
+    }
 }
