@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use portalock::{Lock, LockOptions, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
 use super::far_from;
 use crate::support::network::Network;
@@ -134,7 +134,11 @@ fn single_attempts_behind_many_counts_do_not_blame_the_server() {
     needs!(Resp3);
     let server = Server::with(&[]);
     let proxy = far_from(&server, FAR);
-    let (client, (ends, ended)) = (client(&proxy.url()), std::sync::mpsc::channel());
+    // A count has `unavailable_timeout`, which is the subject here. The whole attempt has little
+    // more than `connect_timeout`, and a busy machine needs longer than the default for all 800.
+    let patient = ClientOptions::new().connect_timeout(3 * LONG).unwrap().clone();
+    let client = Client::new(&proxy.url(), patient).unwrap();
+    let (ends, ended) = std::sync::mpsc::channel();
     let options = crate::support::crowd::options().session_timeout(LONG).unwrap().clone();
     let permits = Vec::from_iter(
         (0..800)
@@ -147,7 +151,7 @@ fn single_attempts_behind_many_counts_do_not_blame_the_server() {
             .unwrap();
     }
     for _ in &permits {
-        ended.recv_timeout(LONG).unwrap().unwrap();
+        ended.recv_timeout(3 * LONG).unwrap().unwrap();
     }
 }
 

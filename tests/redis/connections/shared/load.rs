@@ -1,17 +1,22 @@
 //! Many locks, channels and readers at once on a shared connection.
 
 use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
-use crate::support::proxy::Proxy;
+use crate::support::proxy::{Piece, Proxy};
 use crate::support::{Server, wait_until};
 use crate::{LONG, lock, lone_lock, sharing_client};
 
-/// Locks with such long names that a join has about 8 KB, and a leave 6 KB.
+/// Such a long name that a join has about 8 KB, and a leave 6 KB.
+fn bulky_name(number: usize) -> String {
+    format!("{number:x>1000}")
+}
+
 fn bulky_locks(client: &Client, count: usize) -> Vec<Lock> {
-    (0..count).map(|number| lock(client, &format!("{number:x>1000}"))).collect()
+    (0..count).map(|number| lock(client, &bulky_name(number))).collect()
 }
 
 /// Starts an acquire of each lock. Returns their results.
@@ -42,33 +47,57 @@ fn channels(server: &Server, pattern: &str) -> usize {
     server.run::<Vec<String>>(&["PUBSUB", "CHANNELS", pattern]).len()
 }
 
-/// The URL of a path that carries 40 Mbit/s to the server.
-fn narrow_path(server: &Server) -> String {
-    let proxy = Proxy::editing(server.port(), |piece| {
-        if piece.is_request() {
-            std::thread::sleep(Duration::from_nanos(200 * piece.bytes.len() as u64));
-        }
-    });
+/// Delays a piece as a path does that carries 40 Mbit/s to the server.
+fn narrow(piece: &mut Piece) {
+    if piece.is_request() {
+        std::thread::sleep(Duration::from_nanos(200 * piece.bytes.len() as u64));
+    }
+}
+
+fn url_through(proxy: &Proxy, server: &Server) -> String {
     server.tcp_url().replace(&format!(":{}", server.port()), &format!(":{}", proxy.port()))
 }
 
+/// The path stands still while a burst is queued, and again at the burst's last command. So a check
+/// comes back only if it overtakes that command, however slow this thread is.
 #[test]
 fn health_checks_overtake_a_burst_of_acquires_and_of_releases() {
     let server = Server::start();
-    let client = sharing_client(&narrow_path(&server));
-    let (leader, locks) = (lock(&client, "leader"), bulky_locks(&client, 2_500));
-    let last = format!("{:x>1000}", locks.len() - 1);
+    let gate = Arc::new(Mutex::new(()));
+    let of_proxy = gate.clone();
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        narrow(piece);
+        if piece.is_request() && piece.has("x2499") {
+            drop(of_proxy.lock());
+        }
+    });
+    let mut options = ClientOptions::new();
+    options.shared_connection(true).connect_timeout(3 * LONG).unwrap();
+    let client = Client::new(&url_through(&proxy, &server), options).unwrap();
+    let options = LockOptions::new().session_timeout(3 * LONG).unwrap().clone();
+    let patient = |name: &str| client.lock(name, options.clone()).unwrap();
+    let leader = patient("leader");
+    let locks = Vec::from_iter((0..2_500).map(|number| patient(&bulky_name(number))));
+    let last = bulky_name(2_499);
     leader.acquire(Wait::For(LONG)).unwrap();
 
+    let closed = gate.lock().unwrap();
+    proxy.hold();
     let results = start_all(&locks, Mode::Exclusive, Wait::Forever);
     await_attempts(&locks);
-    leader.verify(LONG).unwrap();
-    assert_eq!(server.members(&last), 0, "the check has waited for all joins");
+    proxy.resume();
+    leader.verify(LONG).expect("the check waits for all joins");
+    assert_eq!(server.members(&last), 0);
+    drop(closed);
     expect_all(&results, locks.len(), Status::Ok);
 
+    let closed = gate.lock().unwrap();
+    proxy.hold();
     drop(locks);
-    leader.verify(LONG).unwrap();
-    assert_eq!(server.members(&last), 1, "the check has waited for all leaves");
+    proxy.resume();
+    leader.verify(LONG).expect("the check waits for all leaves");
+    assert_eq!(server.members(&last), 1);
+    drop(closed);
     assert!(wait_until(3 * LONG, || server.members(&last) == 0));
     assert_eq!(channels(&server, "x*"), 0);
     leader.release_wait(LONG).unwrap();
@@ -98,7 +127,7 @@ fn an_acquire_that_ends_before_its_turn_sends_nothing() {
 #[test]
 fn two_clients_with_backlogs_never_hold_the_same_lock() {
     let server = Server::start();
-    let url = narrow_path(&server);
+    let url = url_through(&Proxy::editing(server.port(), narrow), &server);
     let both = [(); 2].map(|()| bulky_locks(&sharing_client(&url), 60));
     for _ in 0..3 {
         let results = both.each_ref().map(|locks| start_all(locks, Mode::Exclusive, Wait::Forever));
