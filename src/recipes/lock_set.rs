@@ -21,9 +21,6 @@ const FEW_NAMES: usize = 4;
 /// How many locks a set asks for at once after a wait. Few, because it gives up the later ones
 /// whenever it has to wait again.
 const AFTER_WAIT: usize = 4;
-/// For how long at most a client expects that others have a lock which its set has released. A wrong
-/// guess costs a round trip.
-const RIVALS_REMEMBERED: Duration = Duration::from_secs(1);
 /// How long a set waits before it starts over, after it has given up all its locks because one
 /// could not use the server.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -140,20 +137,22 @@ struct Batch {
     /// it.
     next: usize,
     since: Instant,
-    /// When the set asked for these locks.
-    asked_at: Instant,
     /// How many locks the next batch has. After a wait the batches start small and double, so that
     /// few joins are wasted.
     next_size: usize,
 }
 
-/// Remembers to which locks of the set others are about to come.
+/// Remembers which lock of the set is just passing to another client.
 ///
 /// A worker that releases a set and asks for it again has to wait for the next worker. If it asked
 /// for all locks at once, it would keep the later ones from that worker, who needs them just then.
+/// This must not be a mere guess: if the lock were free, a later request could take the other locks
+/// in the round trip that the set has lost.
 struct Rivals {
     /// The number of each exclusive lock but the last, and the hash of its name.
     locks: Vec<(usize, u64)>,
+    /// During a release, the hash of the first lock that has a waiter, and the time of its hand-over.
+    awaited: Option<(u64, Duration)>,
     refusals: Arc<Refusals>,
 }
 
@@ -162,23 +161,42 @@ impl Rivals {
         let earlier = locks.iter().enumerate().take(locks.len().saturating_sub(1));
         let exclusive = earlier.filter(|(_, (_, mode))| *mode == Mode::Exclusive);
         let locks = exclusive.map(|(part, (names, _))| (part, hash_of(names.channel()))).collect();
-        Self { locks, refusals }
+        Self { locks, awaited: None, refusals }
     }
 
-    /// Notes the first lock for which others have asked. The next worker probably takes as long as
-    /// this one has since `asked_at`, for its last locks and for its work.
-    fn note_release(&self, parts: &mut dyn Parts, asked_at: Instant) {
-        if let Some((_, hash)) = self.locks.iter().find(|(part, _)| parts.take_met(*part)) {
-            let now = parts.now();
-            let until = now + now.saturating_duration_since(asked_at).min(RIVALS_REMEMBERED);
-            self.refusals.note(Refused::Lock(*hash), now, until);
+    fn find_waiter(&mut self, parts: &mut dyn Parts) {
+        let awaited = |&(part, hash): &(usize, u64)| Some((hash, parts.hand_over_time(part)?));
+        self.awaited = self.locks.iter().find_map(awaited);
+    }
+
+    /// The waiter cannot release the lock before it has heard of its grant. Half of that time
+    /// allows for a waiter that is nearer to the server.
+    fn note_release(&mut self, now: Instant) {
+        if let Some((hash, hand_over)) = self.awaited.take() {
+            self.refusals.note(Refused::Lock(hash), now, now + hand_over / 2);
         }
     }
 
-    /// The first lock that is probably taken.
+    /// The first lock that is still on its way to a waiter.
     fn first_taken(&self, now: Instant) -> Option<usize> {
         let is_taken = |hash| self.refusals.has(&Refused::Lock(hash), now);
         self.locks.iter().find(|(_, hash)| is_taken(*hash)).map(|(part, _)| *part)
+    }
+}
+
+impl InOrder {
+    /// How many locks the set asks for at its start.
+    fn first_size(&self, limit: Limit, now: Instant) -> usize {
+        match limit {
+            // A set that does not wait takes its first lock alone. Otherwise two equal sets could
+            // take half each, and both fail.
+            _ if self.fails_when_locked => 1,
+            Limit::Once => 1,
+            // The waiter may just have given up, and a further round trip could then use up the
+            // timeout.
+            Limit::Until(end) if end < now + self.patience => self.count,
+            _ => self.rivals.first_taken(now).map_or(self.count, |taken| taken + 1),
+        }
     }
 }
 
@@ -188,10 +206,12 @@ impl Recipe for InOrder {
         self.insists_until = None;
     }
 
+    fn releasing(&mut self, parts: &mut dyn Parts) {
+        self.rivals.find_waiter(parts);
+    }
+
     fn released(&mut self, parts: &mut dyn Parts) {
-        if let Step::Taking(batch) = &self.step {
-            self.rivals.note_release(parts, batch.asked_at);
-        }
+        self.rivals.note_release(parts.now());
     }
 
     /// In a flood of cancels, each request can end while it still joins an earlier lock. A timeout
@@ -215,12 +235,7 @@ impl Recipe for InOrder {
                     for part in 0..self.count {
                         parts.take_met(part);
                     }
-                    // A set that does not wait takes its first lock alone. Otherwise two equal sets
-                    // could take half each, and both fail.
-                    let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
-                    let last = if is_try { Some(0) } else { self.rivals.first_taken(now) };
-                    let size = last.map_or(self.count, |last| last + 1);
-                    Step::Taking(Batch::new(0..size, self.count, now))
+                    Step::Taking(Batch::new(0..self.first_size(limit, now), self.count, now))
                 }
                 Step::Taking(batch) => match batch.take(parts, limit, self.patience) {
                     Ok(Some(stalled)) => Step::Stalled(stalled),
@@ -263,7 +278,7 @@ impl Recipe for InOrder {
 
 impl Batch {
     fn new(range: Range<usize>, next_size: usize, now: Instant) -> Self {
-        Self { next: range.start, range, since: now, asked_at: now, next_size }
+        Self { next: range.start, range, since: now, next_size }
     }
 
     /// How long to keep asking for a lock that was just refused. Its holder may be another lock set

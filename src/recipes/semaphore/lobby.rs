@@ -68,6 +68,11 @@ impl Lobby {
                     let Some(count) = counting.advance(config, parts, limit)? else {
                         return Ok(None);
                     };
+                    // A period or a pause also refuses a slot, but gives it no member.
+                    if self.tried.last().is_some_and(|slot| count.used.contains(slot)) {
+                        let now = parts.now();
+                        config.refusals.note(collision_at(config), now, now + SCATTERS_FOR);
+                    }
                     count.refuse_again(config, limit, parts.now())?;
                     if let Some(exit) = self.choose(count, config, parts) {
                         return Ok(Some(exit));
@@ -80,8 +85,6 @@ impl Lobby {
                         return Ok(Some(Exit::Queued(Entrance::AfterYielding)));
                     }
                     Some(Outcome::Taken) => {
-                        let now = parts.now();
-                        config.refusals.note(collision_at(config), now, now + SCATTERS_FOR);
                         self.tried.push(attempt.slot);
                         self.step = Step::Arriving;
                     }
@@ -98,9 +101,11 @@ impl Lobby {
         config: &SemaphoreConfig,
         parts: &mut dyn Parts,
     ) -> Option<Exit> {
-        let SlotCount { mut free, has_queue, has_members, has_own_size, other_size } = count;
-        let needs_sizes =
-            has_members && !has_own_size && !config.options.resizable && !self.has_counted_sizes;
+        let SlotCount { mut free, used, has_queue, has_own_size, other_size } = count;
+        let needs_sizes = !used.is_empty()
+            && !has_own_size
+            && !config.options.resizable
+            && !self.has_counted_sizes;
         free.retain(|slot| !self.tried.contains(slot));
         if has_queue || other_size.is_some() || free.is_empty() || self.tried.len() >= MOST_TRIES {
             let is_in_doubt = needs_sizes || other_size.is_some();

@@ -35,9 +35,9 @@ pub(super) struct SlotCount {
     /// The slots that look free.
     pub(super) free: Vec<usize>,
     pub(super) has_queue: bool,
-    /// Whether any slot has a member. `has_own_size` says whether any client uses the same number
-    /// of permits as this one.
-    pub(super) has_members: bool,
+    /// The slots that have a member.
+    pub(super) used: Vec<usize>,
+    /// Whether any client uses the same number of permits as this one.
     pub(super) has_own_size: bool,
     /// Another number of permits that some client has.
     pub(super) other_size: Option<u32>,
@@ -227,11 +227,12 @@ impl Counting {
             count.has_own_size = next()?;
             for slot in 0..config.permits() {
                 let is_used = next()? || plain && config.shape.holds_plain_with(slot as u32);
-                if !is_used {
+                if is_used {
+                    count.used.push(slot);
+                } else {
                     count.free.push(slot);
                 }
             }
-            count.has_members = count.free.len() < config.permits();
         }
         match existing[..] {
             [entries] if entries == config.permits() => count.free.clear(),

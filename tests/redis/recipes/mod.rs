@@ -435,3 +435,25 @@ fn the_list_stays_within_the_prefix() {
     }
     assert!(inside.list("*", LONG).unwrap().iter().map(|lock| &lock.name).eq(["a b"]));
 }
+
+#[test]
+fn a_slot_with_a_period_does_not_make_a_lone_client_choose_at_random() {
+    let server = Server::start();
+    let permit = |options| client(&server.url()).semaphore("gpu", 256, options).unwrap();
+    let earlier =
+        permit(LockOptions::new().hold_at_least(LONG * 10).unwrap().linger(false).clone());
+    earlier.acquire(Wait::For(LONG)).unwrap();
+    earlier.verify(LONG).unwrap();
+    earlier.release_wait(LONG).unwrap();
+    let lone = permit(LockOptions::new());
+    let take = || {
+        lone.acquire(Wait::For(LONG)).unwrap();
+        let slot = lone.slot();
+        lone.release_wait(LONG).unwrap();
+        slot
+    };
+    assert_ne!(take(), Some(0));
+
+    server.run::<()>(&["DEL", "gpu-permit-0-lock-hold"]);
+    assert_eq!([take(), take()], [Some(0); 2]);
+}

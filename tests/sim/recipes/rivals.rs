@@ -1,5 +1,7 @@
 //! How many round trips sets and permits take while other clients want them too.
 
+use portalock::Wait;
+
 use super::plan::{Kind, Plan, Role};
 use super::run;
 use super::world::World;
@@ -69,4 +71,24 @@ fn clients_that_never_collide_get_the_lowest_slots() {
 
     let slots = Vec::from_iter(world.judge.grants.iter().map(|grant| grant.slots.clone()));
     assert_eq!(slots, [[0], [1], [2]]);
+}
+
+/// The rival's single attempt comes during a hold, and is over long before the release.
+#[test]
+fn a_rival_that_has_left_costs_a_set_nothing() {
+    for shares in [false, true] {
+        let worker = Role { work: 20 * ROUND_TRIP, ..set_worker() };
+        let attempt = Role {
+            kind: Kind::Set(vec![0]),
+            wait: Wait::Once,
+            starts: WARM,
+            think: 1 << 50,
+            ..set_worker()
+        };
+        let world = run(Plan { shares, ..far_plan([worker, attempt]) });
+
+        assert_eq!(world.judge.refusals, 1);
+        let longest = late_waits(&world).into_iter().max().unwrap();
+        assert!(longest < ROUND_TRIP * 3 / 2, "{longest}, sharing: {shares}");
+    }
 }
