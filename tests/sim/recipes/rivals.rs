@@ -11,8 +11,8 @@ use crate::agenda::{MS, Moment, SECOND};
 const DISTANCE: Moment = 49 * MS;
 const ROUND_TRIP: Moment = 100 * MS;
 /// By this time all clients have connected, and have met each other.
-const WARM: Moment = 10 * SECOND;
-const END: Moment = 30 * SECOND;
+const WARM: Moment = 15 * SECOND;
+const END: Moment = 35 * SECOND;
 
 /// Each role gets a host of its own.
 fn far_plan(roles: impl IntoIterator<Item = Role>) -> Plan {
