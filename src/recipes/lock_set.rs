@@ -21,6 +21,9 @@ const FEW_NAMES: usize = 4;
 /// How many locks a set asks for at once after a wait. Few, because it gives up the later ones
 /// whenever it has to wait again.
 const AFTER_WAIT: usize = 4;
+/// For how long at most a released lock counts as on its way to a waiter. The time of a hand-over
+/// comes from a single round trip, which a stall may have lengthened.
+const LONGEST_HAND_OVER: Duration = Duration::from_millis(20);
 /// How long a set waits before it starts over, after it has given up all its locks because one
 /// could not use the server.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -146,8 +149,8 @@ struct Batch {
 ///
 /// A worker that releases a set and asks for it again has to wait for the next worker. If it asked
 /// for all locks at once, it would keep the later ones from that worker, who needs them just then.
-/// This must not be a mere guess: if the lock were free, a later request could take the other locks
-/// in the round trip that the set has lost.
+/// If the lock is free after all, the set loses a round trip, in which a later request can take the
+/// other locks. So this needs a known waiter, and lasts only for a moment.
 struct Rivals {
     /// The number of each exclusive lock but the last, and the hash of its name.
     locks: Vec<(usize, u64)>,
@@ -169,11 +172,12 @@ impl Rivals {
         self.awaited = self.locks.iter().find_map(awaited);
     }
 
-    /// The waiter cannot release the lock before it has heard of its grant. Half of that time
-    /// allows for a waiter that is nearer to the server.
+    /// The waiter cannot release the lock before it has heard of its grant. Only half of that time
+    /// counts, because the waiter may be nearer to the server.
     fn note_release(&mut self, now: Instant) {
         if let Some((hash, hand_over)) = self.awaited.take() {
-            self.refusals.note(Refused::Lock(hash), now, now + hand_over / 2);
+            let until = now + LONGEST_HAND_OVER.min(hand_over / 2);
+            self.refusals.note(Refused::Lock(hash), now, until);
         }
     }
 

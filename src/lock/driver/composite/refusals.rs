@@ -18,7 +18,7 @@ pub(crate) enum Refused {
     Permit(String, u32),
     /// Another client was quicker to take a free slot of the semaphore whose name has this hash.
     Slot(u64),
-    /// A set has just released the lock whose name has this hash, and others were waiting for it.
+    /// A set has just released the lock whose name has this hash, and another client waits for it.
     Lock(u64),
 }
 
