@@ -454,6 +454,6 @@ fn a_slot_with_a_period_does_not_make_a_lone_client_choose_at_random() {
     };
     assert_ne!(take(), Some(0));
 
-    server.run::<()>(&["DEL", "gpu-permit-0-lock-hold"]);
+    client(&server.url()).evict("gpu-permit-0", LONG).unwrap();
     assert_eq!([take(), take()], [Some(0); 2]);
 }
