@@ -154,7 +154,7 @@ fn the_check_of_a_ci_job_passes_only_while_its_own_run_holds_the_lock() {
 
     assert!(example.server.kill_client(&example.server.member("deploy").unwrap()));
     assert!(!passes());
-    let rival = start("exec portalock run --label 'ci other' deploy -c 'echo held; exec sleep 60'");
+    let rival = start("exec portalock run --label ci-other deploy -c 'echo held; exec sleep 60'");
     rival.await_out("held");
     assert!(!passes());
 }
