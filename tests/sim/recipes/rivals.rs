@@ -2,7 +2,7 @@
 
 use portalock::Wait;
 
-use super::plan::{Kind, Plan, Role};
+use super::plan::{Fault, Kind, Plan, Role};
 use super::run;
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND};
@@ -77,7 +77,6 @@ fn clients_that_never_collide_get_the_lowest_slots() {
 #[test]
 fn a_rival_that_has_left_costs_a_set_nothing() {
     for shares in [false, true] {
-        let worker = Role { work: 20 * ROUND_TRIP, ..set_worker() };
         let attempt = Role {
             kind: Kind::Set(vec![0]),
             wait: Wait::Once,
@@ -85,7 +84,8 @@ fn a_rival_that_has_left_costs_a_set_nothing() {
             think: 1 << 50,
             ..set_worker()
         };
-        let world = run(Plan { shares, ..far_plan([worker, attempt]) });
+        let faults = vec![(0, Fault::StallWork(WARM + SECOND))];
+        let world = run(Plan { shares, faults, ..far_plan([set_worker(), attempt]) });
 
         assert_eq!(world.judge.refusals, 1);
         let longest = late_waits(&world).into_iter().max().unwrap();
