@@ -24,6 +24,9 @@ const AFTER_WAIT: usize = 4;
 /// For how long at most a released lock counts as on its way to a waiter. The time of a hand-over
 /// comes from a single round trip, which a stall may have lengthened.
 const LONGEST_HAND_OVER: Duration = Duration::from_millis(20);
+/// The least time that a set must have left to stand back for a waiter. That waiter may have died,
+/// and the set may then have to wait for the whole hold of a request that has overtaken it.
+const TIME_TO_STAND_BACK: Duration = Duration::from_secs(60);
 /// How long a set waits before it starts over, after it has given up all its locks because one
 /// could not use the server.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -196,9 +199,7 @@ impl InOrder {
             // take half each, and both fail.
             _ if self.fails_when_locked => 1,
             Limit::Once => 1,
-            // The waiter may just have given up, and a further round trip could then use up the
-            // timeout.
-            Limit::Until(end) if end < now + self.patience => self.count,
+            Limit::Until(end) if end < now + TIME_TO_STAND_BACK => self.count,
             _ => self.rivals.first_taken(now).map_or(self.count, |taken| taken + 1),
         }
     }
