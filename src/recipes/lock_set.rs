@@ -194,14 +194,15 @@ impl Rivals {
 impl InOrder {
     /// How many locks the set asks for at its start.
     fn first_size(&self, limit: Limit, now: Instant) -> usize {
-        match limit {
-            // A set that does not wait takes its first lock alone. Otherwise two equal sets could
-            // take half each, and both fail.
-            _ if self.fails_when_locked => 1,
-            Limit::Once => 1,
-            Limit::Until(end) if end < now + TIME_TO_STAND_BACK => self.count,
-            _ => self.rivals.first_taken(now).map_or(self.count, |taken| taken + 1),
+        // A set that does not wait takes its first lock alone. Otherwise two equal sets could take
+        // half each, and both fail.
+        if self.fails_when_locked || matches!(limit, Limit::Once) {
+            return 1;
         }
+        if matches!(limit, Limit::Until(end) if end < now + TIME_TO_STAND_BACK) {
+            return self.count;
+        }
+        self.rivals.first_taken(now).map_or(self.count, |taken| taken + 1)
     }
 }
 
