@@ -166,7 +166,8 @@ impl Error {
     }
 }
 
-fn naming_missing(rule: &str) -> String {
+/// The words that tell the user which ACL rule to add, with a space before them.
+pub(crate) fn naming_missing(rule: &str) -> String {
     format!(" (missing rule: {rule})")
 }
 

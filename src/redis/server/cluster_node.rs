@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use redis::Value;
 
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::{Error, Result, Status, naming_missing};
 use crate::base::first_time::FirstTime;
 use crate::redis::resp::{NodeQuestions, Reason, Refusal, rule, text_of};
 
@@ -167,8 +167,7 @@ impl NodeCheck {
             // key. Let it pass: an observer cannot become a second holder.
             Reason::Forbidden(_) if only_observes => Ok(()),
             Reason::Forbidden(_) => {
-                let which =
-                    format!("that may have several masters (missing rule: {})", rule::STATE);
+                let which = format!("that may have several masters{}", naming_missing(rule::STATE));
                 Err(wrong_url(&which, url, id.as_deref()))
             }
             _ => Err(Error::new(Status::Server, format!("the server says: {refusal}"))),

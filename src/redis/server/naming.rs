@@ -1,7 +1,7 @@
 //! Handles a server that refuses `CLIENT SETNAME`. A lock excludes others without a connection
 //! name, but other clients need the name to find a member's connection.
 
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::{Error, Result, Status, naming_missing};
 use crate::base::first_time::warn_once;
 use crate::redis::resp::{Expect, Reason, Refusal, rule};
 
@@ -71,7 +71,7 @@ fn warn(answer: &str) {
     warn_once!(
         target: "portalock::setup", answer;
         "the server refuses CLIENT SETNAME, so a holder that stalls cannot be disconnected, and none can be \
-         evicted (missing rule: {})",
-        rule::NAME
+         evicted{}",
+        naming_missing(rule::NAME)
     );
 }
