@@ -51,7 +51,7 @@
 /**
  * The minor version. It rises when something is added.
  */
-#define PORTALOCK_VERSION_MINOR 9
+#define PORTALOCK_VERSION_MINOR 10
 
 /**
  * The patch version. It rises when something is fixed.
@@ -61,7 +61,7 @@
 /**
  * The whole version. `pl_version` returns the version of the library at run time.
  */
-#define PORTALOCK_VERSION_STRING "0.9.0"
+#define PORTALOCK_VERSION_STRING "0.10.0"
 
 
 /**
@@ -2774,7 +2774,7 @@ const char *pl_status_name(pl_status status);
 bool pl_status_retryable(pl_status status);
 
 /**
- * Returns the version of the library at run time, such as `"0.9.0"`. The `PORTALOCK_VERSION_…` macros have
+ * Returns the version of the library at run time, such as `"0.10.0"`. The `PORTALOCK_VERSION_…` macros have
  * the version of the header. The string lives forever. Thread-safe.
  */
 const char *pl_version(void);

@@ -370,7 +370,7 @@ fn the_cargo_c_settings_agree_with_cmake() {
 }
 
 fn assert_versions_are_refused(from: &str) {
-    for wanted in ["0.10", "1.0", "0.9.99"] {
+    for wanted in ["0.11", "1.0", "0.10.99"] {
         let dir = tempfile::tempdir().unwrap();
         let mut command = cmake(&[&"-S", &root().join("tests/install"), &"-B", &dir.path(), &from]);
         command.args(["-DHOW=find_package", &format!("-DWANTED={wanted}")]);
