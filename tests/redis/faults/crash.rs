@@ -146,10 +146,12 @@ fn the_first_waiter_that_survives_follows_a_killed_holder() {
         std::thread::sleep(ms(rest));
         let since = Instant::now();
         for queue in &mut queues {
-            queue.holder.kill();
+            // The holder dies last. Otherwise a waiter could rightly get the lock before its own
+            // death.
             for waiter in &mut queue.waiters[..killed] {
                 waiter.kill();
             }
+            queue.holder.kill();
         }
         for queue in &queues {
             queue.waiters[killed].await_line("got x", LONG);

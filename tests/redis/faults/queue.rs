@@ -74,6 +74,10 @@ impl Queue {
 
     /// Whether no member has reported a grant or a loss that the test has not read.
     pub fn is_silent(&self) -> bool {
-        self.members().all(|member| member.is_silent(Duration::ZERO))
+        let sender = self.members().position(|member| !member.is_silent(Duration::ZERO));
+        if let Some(place) = sender {
+            eprintln!("that worker had {place} members ahead of it");
+        }
+        sender.is_none()
     }
 }
