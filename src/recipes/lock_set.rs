@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::LockOptions;
 use crate::connection::session::Errand;
-use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe, Refusals, Refused, hash_of};
+use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe};
 use crate::protocol::{Mode, Names};
 
 /// The most names that a lock set can have.
@@ -21,12 +20,6 @@ const FEW_NAMES: usize = 4;
 /// How many locks a set asks for at once after a wait. Few, because it gives up the later ones
 /// whenever it has to wait again.
 const AFTER_WAIT: usize = 4;
-/// For how long at most a released lock counts as on its way to a waiter. The time of a hand-over
-/// comes from a single round trip, which a stall may have lengthened.
-const LONGEST_HAND_OVER: Duration = Duration::from_millis(20);
-/// The least time that a set must have left to stand back for a waiter. That waiter may have died,
-/// and the set may then have to wait for the whole hold of a request that has overtaken it.
-const TIME_TO_STAND_BACK: Duration = Duration::from_secs(60);
 /// How long a set waits before it starts over, after it has given up all its locks because one
 /// could not use the server.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -79,8 +72,7 @@ impl Client {
             return invalid("a lock set needs at least one name".into());
         };
         let part = |(name, mode): (&String, &Mode)| Ok((self.names_of(name)?, *mode));
-        let locks = modes.iter().map(part).collect::<Result<_>>()?;
-        let plan = plan(locks, options.clone(), self.refusals.clone());
+        let plan = plan(modes.iter().map(part).collect::<Result<_>>()?, options.clone());
         let pool = if modes.len() > FEW_NAMES {
             self.sharing_pool()
         } else {
@@ -91,10 +83,9 @@ impl Client {
 }
 
 /// Returns the plan of a set. `locks` has to be sorted by name.
-pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions, refusals: Arc<Refusals>) -> Plan {
+pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions) -> Plan {
     let recipe = InOrder {
         count: locks.len(),
-        rivals: Rivals::at(&locks, refusals),
         patience: options.unavailable_timeout,
         fails_when_locked: options.fail_when_locked,
         step: Step::Start,
@@ -110,7 +101,6 @@ pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions, refusals: Arc<Refus
 /// only the locks before that one. Holding later ones could deadlock with another set.
 struct InOrder {
     count: usize,
-    rivals: Rivals,
     /// The set asks for several of its locks at once. If one is neither granted nor known to be
     /// taken within this time, the set gives up the locks that follow it in the set's order, to
     /// avoid a deadlock. For the same time after its timeout, the set still takes locks that are
@@ -148,76 +138,10 @@ struct Batch {
     next_size: usize,
 }
 
-/// Remembers which lock of the set is just passing to another client.
-///
-/// A worker that releases a set and asks for it again has to wait for the next worker. If it asked
-/// for all locks at once, it would keep the later ones from that worker, who needs them just then.
-/// If the lock is free after all, the set loses a round trip, in which a later request can take the
-/// other locks. So this needs a known waiter, and lasts only for a moment.
-struct Rivals {
-    /// The number of each exclusive lock but the last, and the hash of its name.
-    locks: Vec<(usize, u64)>,
-    /// During a release, the hash of the first lock that has a waiter, and the time of its hand-over.
-    awaited: Option<(u64, Duration)>,
-    refusals: Arc<Refusals>,
-}
-
-impl Rivals {
-    fn at(locks: &[(Names, Mode)], refusals: Arc<Refusals>) -> Self {
-        let earlier = locks.iter().enumerate().take(locks.len().saturating_sub(1));
-        let exclusive = earlier.filter(|(_, (_, mode))| *mode == Mode::Exclusive);
-        let locks = exclusive.map(|(part, (names, _))| (part, hash_of(names.channel()))).collect();
-        Self { locks, awaited: None, refusals }
-    }
-
-    fn find_waiter(&mut self, parts: &mut dyn Parts) {
-        let awaited = |&(part, hash): &(usize, u64)| Some((hash, parts.hand_over_time(part)?));
-        self.awaited = self.locks.iter().find_map(awaited);
-    }
-
-    /// The waiter cannot release the lock before it has heard of its grant. Only half of that time
-    /// counts, because the waiter may be nearer to the server.
-    fn note_release(&mut self, now: Instant) {
-        if let Some((hash, hand_over)) = self.awaited.take() {
-            let until = now + LONGEST_HAND_OVER.min(hand_over / 2);
-            self.refusals.note(Refused::Lock(hash), now, until);
-        }
-    }
-
-    /// The first lock that is still on its way to a waiter.
-    fn first_taken(&self, now: Instant) -> Option<usize> {
-        let is_taken = |hash| self.refusals.has(&Refused::Lock(hash), now);
-        self.locks.iter().find(|(_, hash)| is_taken(*hash)).map(|(part, _)| *part)
-    }
-}
-
-impl InOrder {
-    /// How many locks the set asks for at its start.
-    fn first_size(&self, limit: Limit, now: Instant) -> usize {
-        // A set that does not wait takes its first lock alone. Otherwise two equal sets could take
-        // half each, and both fail.
-        if self.fails_when_locked || matches!(limit, Limit::Once) {
-            return 1;
-        }
-        if matches!(limit, Limit::Until(end) if end < now + TIME_TO_STAND_BACK) {
-            return self.count;
-        }
-        self.rivals.first_taken(now).map_or(self.count, |taken| taken + 1)
-    }
-}
-
 impl Recipe for InOrder {
     fn restart(&mut self, _: &mut dyn Parts) {
         self.step = Step::Start;
         self.insists_until = None;
-    }
-
-    fn releasing(&mut self, parts: &mut dyn Parts) {
-        self.rivals.find_waiter(parts);
-    }
-
-    fn released(&mut self, parts: &mut dyn Parts) {
-        self.rivals.note_release(parts.now());
     }
 
     /// In a flood of cancels, each request can end while it still joins an earlier lock. A timeout
@@ -241,7 +165,11 @@ impl Recipe for InOrder {
                     for part in 0..self.count {
                         parts.take_met(part);
                     }
-                    Step::Taking(Batch::new(0..self.first_size(limit, now), self.count, now))
+                    // A set that does not wait takes its first lock alone. Otherwise two equal sets
+                    // could take half each, and both fail.
+                    let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
+                    let size = if is_try { 1 } else { self.count };
+                    Step::Taking(Batch::new(0..size, self.count, now))
                 }
                 Step::Taking(batch) => match batch.take(parts, limit, self.patience) {
                     Ok(Some(stalled)) => Step::Stalled(stalled),

@@ -1,7 +1,7 @@
 //! The fast path of a semaphore: while nobody waits, clients skip the gate and look for free slots
 //! in parallel. That stores nothing on the server.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::config::{LOBBY, SemaphoreConfig};
 use super::queue::Entrance;
@@ -119,13 +119,18 @@ impl Lobby {
             self.has_counted_sizes = true;
             self.step = Step::Arriving;
         } else {
-            let has_collided =
-                !self.tried.is_empty() || config.refusals.has(&collision_at(config), parts.now());
-            let chance = if has_collided { parts.random() as usize } else { 0 };
+            let is_random = !self.tried.is_empty() || starts_at_random(config, parts.now());
+            let chance = if is_random { parts.random() as usize } else { 0 };
             self.step = Step::Trying(SlotAttempt::new(free[chance % free.len()], !has_own_size));
         }
         None
     }
+}
+
+/// Whether even the first try takes a random slot. A resizable client's never does, because
+/// clients with fewer permits count only the holders of the low slots.
+fn starts_at_random(config: &SemaphoreConfig, now: Instant) -> bool {
+    !config.options.resizable && config.refusals.has(&collision_at(config), now)
 }
 
 fn collision_at(config: &SemaphoreConfig) -> Refused {

@@ -207,12 +207,10 @@ impl Plan {
                 plan_semaphore(NAME, names, *permits, options, refusals).unwrap()
             }
             Kind::Places(places) => plan_places(NAME, names, *places, options, refusals).unwrap(),
-            Kind::Set(locks) => plan_set(
-                locks.iter().map(|one| lock(one, Mode::Exclusive)).collect(),
-                options,
-                refusals,
-            ),
-            Kind::Read(number) => plan_set(vec![lock(number, Mode::Shared)], options, refusals),
+            Kind::Set(locks) => {
+                plan_set(locks.iter().map(|one| lock(one, Mode::Exclusive)).collect(), options)
+            }
+            Kind::Read(number) => plan_set(vec![lock(number, Mode::Shared)], options),
         }
     }
 }

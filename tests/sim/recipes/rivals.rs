@@ -34,14 +34,18 @@ fn mean_round_trips(waits: &[Moment]) -> f64 {
     waits.iter().sum::<Moment>() as f64 / waits.len() as f64 / ROUND_TRIP as f64
 }
 
+/// If the set asked for its first lock alone, a later request could take the others from it.
 #[test]
-fn a_busy_set_changes_hands_in_two_round_trips() {
-    for (workers, shares) in [(3, false), (3, true), (16, false), (16, true)] {
-        let world = run(Plan { shares, ..far_plan(vec![set_worker(); workers]) });
+fn a_waiter_that_has_died_costs_a_set_nothing() {
+    let died_at = WARM + SECOND;
+    // Either worker can be the one that waits.
+    for (dead, shares) in [(0, false), (0, true), (1, false), (1, true)] {
+        let faults = vec![(WARM, Fault::StallWork(2 * SECOND)), (died_at, Fault::Crash(dead))];
+        let world = run(Plan { shares, faults, ..far_plan(vec![set_worker(); 2]) });
 
-        let hand_overs = late_waits(&world).len() as f64;
-        let trips = ((END - WARM) / ROUND_TRIP) as f64 / hand_overs;
-        assert!(trips <= 2.3, "{trips} round trips with {workers} workers, sharing: {shares}");
+        let later = world.judge.grants.iter().filter(|grant| grant.at - grant.waited > died_at);
+        let longest = later.map(|grant| grant.waited).max().unwrap();
+        assert!(longest < ROUND_TRIP * 3 / 2, "{longest} without {dead}, sharing: {shares}");
     }
 }
 
@@ -71,6 +75,20 @@ fn clients_that_never_collide_get_the_lowest_slots() {
 
     let slots = Vec::from_iter(world.judge.grants.iter().map(|grant| grant.slots.clone()));
     assert_eq!(slots, [[0], [1], [2]]);
+}
+
+#[test]
+fn only_a_resizable_client_returns_to_the_lowest_slot_right_after_a_race() {
+    for is_resizable in [false, true] {
+        let survivor_takes_lowest = |dead| {
+            let faults = vec![(5 * SECOND, Fault::Crash(dead))];
+            let racers = far_plan(vec![Role::busy(0, 64, 10 * ROUND_TRIP); 2]);
+            let world = run(Plan { is_resizable, faults, ..racers });
+            world.judge.grants.iter().all(|grant| grant.at < WARM || grant.slots == [0])
+        };
+        // Either client can be the one that has lost.
+        assert_eq!((0..2).all(survivor_takes_lowest), is_resizable);
+    }
 }
 
 /// The rival's single attempt comes during a hold, and is over long before the release.

@@ -382,12 +382,6 @@ impl Parts for Program<'_> {
         self.built(part).is_some_and(|part| std::mem::take(&mut self.world.parts[part].has_joined))
     }
 
-    fn hand_over_time(&mut self, part: usize) -> Option<Duration> {
-        let ConnectionId(line) = self.connection(part)?;
-        let names = self.world.parts[self.built(part)?].machine.settings().names.clone();
-        self.world.on_line(0, line, |session| session?.hand_over_time(&names))
-    }
-
     fn loss(&self) -> Option<Loss> {
         self.world.threads[self.thread]
             .parts

@@ -24,10 +24,6 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub(super) fn has_events(&self) -> bool {
-        self.events
-    }
-
     /// Notes a join, and returns the channels to which it has to subscribe.
     pub(super) fn join<'a>(
         &mut self,

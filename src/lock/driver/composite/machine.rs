@@ -162,7 +162,6 @@ impl CompositeMachine {
             return Err(not_held_error());
         }
         self.state = State::Releasing;
-        self.recipe.releasing(parts);
         parts.stop_waking();
         Ok(())
     }

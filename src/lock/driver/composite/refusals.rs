@@ -1,6 +1,6 @@
-//! Remembers what was recently refused to a client's semaphores and sets, or soon would be. The
-//! client keeps this, because most programs make a new lock object for each acquire,
-//! and each object would repeat the same costly commands.
+//! Remembers what was recently refused to a client's semaphores: a permit, a slot, or the script
+//! for offers. The client keeps this, because most programs make a new lock object for each
+//! acquire, and each object would repeat the same costly commands.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -18,8 +18,6 @@ pub(crate) enum Refused {
     Permit(String, u32),
     /// Another client was quicker to take a free slot of the semaphore whose name has this hash.
     Slot(u64),
-    /// A set has just released the lock whose name has this hash, and another client waits for it.
-    Lock(u64),
 }
 
 /// Stands for a name in a refusal that only saves time, so that a collision does no harm.
