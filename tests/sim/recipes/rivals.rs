@@ -37,13 +37,15 @@ fn mean_round_trips(waits: &[Moment]) -> f64 {
 /// If the set asked for its first lock alone, a later request could take the others from it.
 #[test]
 fn a_waiter_that_has_died_costs_a_set_nothing() {
-    let died_at = WARM + SECOND;
+    // A crashed process starts again after a second.
+    let gone = WARM + SECOND..WARM + 2 * SECOND;
     // Either worker can be the one that waits.
     for (dead, shares) in [(0, false), (0, true), (1, false), (1, true)] {
-        let faults = vec![(WARM, Fault::StallWork(2 * SECOND)), (died_at, Fault::Crash(dead))];
+        let faults = vec![(WARM, Fault::StallWork(1_300 * MS)), (gone.start, Fault::Crash(dead))];
         let world = run(Plan { shares, faults, ..far_plan(vec![set_worker(); 2]) });
 
-        let later = world.judge.grants.iter().filter(|grant| grant.at - grant.waited > died_at);
+        let later =
+            world.judge.grants.iter().filter(|grant| gone.contains(&(grant.at - grant.waited)));
         let longest = later.map(|grant| grant.waited).max().unwrap();
         assert!(longest < ROUND_TRIP * 3 / 2, "{longest} without {dead}, sharing: {shares}");
     }
@@ -80,14 +82,14 @@ fn clients_that_never_collide_get_the_lowest_slots() {
 #[test]
 fn only_a_resizable_client_returns_to_the_lowest_slot_right_after_a_race() {
     for is_resizable in [false, true] {
-        let survivor_takes_lowest = |dead| {
-            let faults = vec![(5 * SECOND, Fault::Crash(dead))];
-            let racers = far_plan(vec![Role::busy(0, 64, 10 * ROUND_TRIP); 2]);
-            let world = run(Plan { is_resizable, faults, ..racers });
+        let other_takes_lowest = |passer_by: usize| {
+            let mut racers = vec![Role::busy(0, 64, 10 * ROUND_TRIP); 2];
+            racers[passer_by].think = 1 << 50;
+            let world = run(Plan { is_resizable, ..far_plan(racers) });
             world.judge.grants.iter().all(|grant| grant.at < WARM || grant.slots == [0])
         };
         // Either client can be the one that has lost.
-        assert_eq!((0..2).all(survivor_takes_lowest), is_resizable);
+        assert_eq!((0..2).all(other_takes_lowest), is_resizable);
     }
 }
 
