@@ -122,6 +122,18 @@ fn a_try_and_a_list_go_past_replicas_to_the_master() {
 }
 
 #[test]
+fn a_try_that_falls_back_to_resp2_at_a_replica_still_reaches_the_last_address() {
+    needs!(Resp3);
+    let Some(site) = Site::new(ADDRESSES[1]) else { return };
+    let master = format!("{} {}", site.first.host(), site.first.port());
+    let _replica =
+        site.add(ADDRESSES[0], &[("replicaof", &master), ("rename-command", "HELLO hidden")]);
+    site.name(&ADDRESSES[..2]);
+    let free = site.portalock(&["run", "-n", "free", "true"]).run();
+    assert_eq!(free.code(), 0, "{}", free.err);
+}
+
+#[test]
 fn a_trial_that_a_replica_refuses_is_unclear() {
     needs!(Resp3);
     let master = Server::start();
