@@ -10,6 +10,8 @@ const JOINABLE: Time = 1_000 * MS;
 /// A release or a cancel may return before the server knows of it, and an acquire may reach the
 /// server late.
 const UNDER_WAY: Time = 1_000 * MS;
+/// `pl_lock_outage` reports a server that has not answered the acquires of an object for this long.
+const OUTAGE: Time = 500 * MS;
 /// More than a busy machine delays a timeout or a cancel.
 const LATE: Time = 5_000 * MS;
 /// Each earlier thread of the same object may have a turn, and the rival one after each of them. A
@@ -257,6 +259,20 @@ impl<'a> Checker<'a> {
         })
     }
 
+    /// Whether an earlier acquire of the same object may have had no answer from the server for
+    /// so long that it counts as an outage. One that gives up does not end that span.
+    fn is_behind_silence(&self, refused: &Attempt) -> bool {
+        self.attempts.iter().any(|other| {
+            let silent_until = match other.answer.status.as_str() {
+                "cancelled" | "unresponsive" => other.answer.at + UNDER_WAY,
+                _ => other.answer.at,
+            };
+            share_an_object(refused, other)
+                && other.asked + OUTAGE <= refused.answer.at
+                && refused.asked < silent_until
+        })
+    }
+
     fn check_refusals(&mut self) {
         for attempt in self.attempts {
             let step = attempt.step;
@@ -264,6 +280,7 @@ impl<'a> Checker<'a> {
             let is_right = match attempt.answer.status.as_str() {
                 "ok" => true,
                 "locked" => (is_impatient || step.wait == Wait::Try) && self.has_obstacle(attempt),
+                "unresponsive" if is_impatient && self.is_behind_silence(attempt) => true,
                 // On a slow machine, a short acquire can run out of time at a free lock.
                 "timeout" | "unresponsive" => step.wait != Wait::Timeout(PATIENT),
                 "cancelled" => matches!(step.wait, Wait::CancelAfter(_)),

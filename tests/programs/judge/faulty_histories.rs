@@ -81,6 +81,23 @@ fn a_reader_that_is_refused_for_a_reader_is_a_fault() {
 }
 
 #[test]
+fn only_an_impatient_thread_behind_a_long_acquire_may_blame_the_server() {
+    let count_faults = |fails_when_locked, time| {
+        let steps = vec![Step::WRITE, SECOND_READ];
+        let script = Script { fails_when_locked, steps, ..Script::default() };
+        let events = format!(
+            "0 0 asks, 0 900 answer ok, 0 2000 releases, 0 2000 released ok, \
+             1 {time} asks, 1 {time} answer unresponsive"
+        );
+        faults(Language::Go, &script, &events).len()
+    };
+    assert_eq!(count_faults(true, 600), 0);
+    assert_eq!(count_faults(false, 600), 1);
+    assert_eq!(count_faults(true, 400), 1);
+    assert_eq!(count_faults(true, 1_000), 1);
+}
+
+#[test]
 fn a_writer_that_many_readers_overtake_is_a_fault() {
     let mut steps = vec![RIVAL];
     let mut events = "0 0 asks, 0 9000 answer ok, 0 9000 releases, 0 9000 released ok, ".to_owned();
