@@ -25,7 +25,8 @@ impl Laptop {
         compile.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(root().join("tests/c/asleep.c"));
         succeed("cc", &mut compile, LONG);
 
-        let job = "trap 'echo told' TERM; echo $$; while :; do sleep 0.01; done";
+        // A background process needs no vfork, during which a shell would not show as stopped.
+        let job = "trap 'echo told' TERM; echo $$; while :; do sleep 0.01 & wait; done";
         let mut program = portalock(server).arg("run").args(times).args(&["x", "-c", job]);
         program.env("LD_PRELOAD", library.to_str().unwrap());
         program.env("ASLEEP", dir.path().join("asleep").to_str().unwrap());

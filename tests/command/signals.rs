@@ -178,12 +178,23 @@ fn a_stopped_command_keeps_its_lock() {
     assert_eq!(running.wait().code(), 128 + 15);
 }
 
+/// A shell that is stopped in the middle of a vfork stays in the state `D`, because it waits for
+/// its child, which is stopped too.
 pub fn is_stopped(pid: i32) -> bool {
-    process_state(pid).expect("the process does not exist") == 'T'
+    match process_state(pid).expect("the process does not exist") {
+        'T' => true,
+        'D' => has_stopped_child(pid),
+        _ => false,
+    }
+}
+
+fn has_stopped_child(pid: i32) -> bool {
+    let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
+    let is_stopped = |child: &str| process_state(child.parse().unwrap()) == Some('T');
+    list.is_ok_and(|list| list.split_whitespace().any(is_stopped))
 }
 
 /// Without a terminal only the command stops, because no shell would continue portalock.
-/// The command is one `sleep`: a shell in the middle of a vfork would not show as stopped.
 #[test]
 fn sigtstp_stops_only_the_command() {
     let server = Server::start();
