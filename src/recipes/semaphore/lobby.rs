@@ -8,7 +8,7 @@ use super::queue::Entrance;
 use super::slot_attempt::{Outcome, SlotAttempt};
 use super::slot_count::{Counting, Scope, SlotCount};
 use crate::base::error::Result;
-use crate::lock::driver::{Limit, Parts, Refused, hash_of};
+use crate::lock::driver::{Limit, Parts, Refused};
 
 /// How many slots a client tries before it queues.
 const MOST_TRIES: usize = 16;
@@ -134,5 +134,5 @@ fn starts_at_random(config: &SemaphoreConfig, now: Instant) -> bool {
 }
 
 fn collision_at(config: &SemaphoreConfig) -> Refused {
-    Refused::Slot(hash_of(&config.name))
+    Refused::Slot(config.name.clone())
 }

@@ -3,7 +3,6 @@
 //! acquire, and each object would repeat the same costly commands.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Mutex;
 use std::time::Instant;
 
@@ -16,13 +15,8 @@ pub(crate) enum Refused {
     Offers,
     /// The holders have refused an attempt at the semaphore with this name and number of permits.
     Permit(String, u32),
-    /// Another client was quicker to take a free slot of the semaphore whose name has this hash.
-    Slot(u64),
-}
-
-/// Stands for a name in a refusal that only saves time, so that a collision does no harm.
-pub(crate) fn hash_of(name: &str) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(name)
+    /// Another client was quicker to take a free slot of the semaphore with this name.
+    Slot(String),
 }
 
 /// The recent refusals, each with the time at which it expires. Forgetting one is safe: the client
