@@ -50,8 +50,7 @@ impl Membership {
         if has_joined && cx.stream.needs_echo_test() {
             commands.test_echo(self.presence_channel());
         }
-        cx.stream.queue_as(priority, &mut commands, cx.now, &self.owner);
-        cx.stream.keep(commands);
+        cx.stream.submit(priority, commands, cx.now, &self.owner);
     }
 
     /// The next output of the contender. If there is none, but the list cache has shown new
