@@ -6,9 +6,10 @@ use tempfile::TempDir;
 
 use crate::portalock;
 use crate::process::{LONG, Running};
+use crate::signals::is_running;
 use crate::support::process::succeed;
 use crate::support::program::root;
-use crate::support::{Server, process_state, wait_until};
+use crate::support::{Server, wait_until};
 
 /// A run whose times are so long that only the sleep can use them up.
 struct Laptop {
@@ -25,8 +26,7 @@ impl Laptop {
         compile.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(root().join("tests/c/asleep.c"));
         succeed("cc", &mut compile, LONG);
 
-        // A background process needs no vfork, during which a shell would not show as stopped.
-        let job = "trap 'echo told' TERM; echo $$; while :; do sleep 0.01 & wait; done";
+        let job = "trap 'echo told' TERM; echo $$; while :; do sleep 0.01; done";
         let mut program = portalock(server).arg("run").args(times).args(&["x", "-c", job]);
         program.env("LD_PRELOAD", library.to_str().unwrap());
         program.env("ASLEEP", dir.path().join("asleep").to_str().unwrap());
@@ -61,5 +61,5 @@ fn the_guard_stops_the_job_before_the_library_reports_the_loss() {
     server.stop();
     laptop.sleep_for_an_hour();
 
-    assert!(wait_until(LONG, || matches!(process_state(laptop.job), Some('T') | None)));
+    assert!(wait_until(LONG, || is_running(laptop.job) != Some(true)));
 }

@@ -178,14 +178,18 @@ fn a_stopped_command_keeps_its_lock() {
     assert_eq!(running.wait().code(), 128 + 15);
 }
 
-/// A shell that is stopped in the middle of a vfork stays in the state `D`, because it waits for
-/// its child, which is stopped too.
 pub fn is_stopped(pid: i32) -> bool {
-    match process_state(pid).expect("the process does not exist") {
-        'T' => true,
-        'D' => has_stopped_child(pid),
-        _ => false,
-    }
+    !is_running(pid).expect("the process does not exist")
+}
+
+/// Returns `None` if the process does not exist. A shell that is stopped in the middle of a vfork
+/// stays in the state `D`, because it waits for its child, which is stopped too.
+pub fn is_running(pid: i32) -> Option<bool> {
+    Some(match process_state(pid)? {
+        'T' => false,
+        'D' => !has_stopped_child(pid),
+        _ => true,
+    })
 }
 
 fn has_stopped_child(pid: i32) -> bool {
