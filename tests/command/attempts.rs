@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::portalock;
 use crate::process::{LONG, Running};
 use crate::signals::is_stopped;
+use crate::support::features::{Feature, has};
 use crate::support::locks::lone_lock;
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::settled;
@@ -49,12 +50,14 @@ fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
 
 #[test]
 fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
+    // After a fall back to RESP2, the run would not use its first connection any more.
+    let (query, sockets) = if has(Feature::Resp3) { ("", 1) } else { ("?protocol=resp2", 2) };
     for is_signalled in [false, true] {
         let server = settled();
         let (sender, first_connection) = std::sync::mpsc::channel();
         let (mut is_new, mut is_cut) = (true, false);
         let proxy = Proxy::editing(server.port(), move |piece| {
-            if piece.connection > 0 {
+            if piece.connection >= sockets {
                 if piece.is_request() && std::mem::take(&mut is_new) {
                     // Delays the removal, so that a run that does not wait for it ends first.
                     std::thread::sleep(Duration::from_millis(100));
@@ -70,7 +73,8 @@ fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
                 piece.bytes.clear();
             }
         });
-        let run = start(&server, &format!("--url {} run --reconnect -n job echo ran", proxy.url()));
+        let url = proxy.url() + query;
+        let run = start(&server, &format!("--url {url} run --reconnect -n job echo ran"));
         let is_reserved = || server.run::<bool>(&["EXISTS", "job-lock-hold"]);
         assert!(wait_until(LONG, is_reserved));
         if is_signalled {

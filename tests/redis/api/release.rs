@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, LossReason, Mode, Status, Wait};
 
+use crate::support::features::{Feature, has};
 use crate::support::locks::{spawn_waiter, unchecked_lock, waiting_in, watch};
 use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
@@ -259,6 +260,11 @@ fn closing_a_lock_does_not_wait() {
     without_replies(UNAVAILABLE, |server, lock, path| {
         std::thread::sleep(QUIET);
         assert_returns_without_a_reply(path, || lock.close());
+        // With RESP2 a verify can return before its reply on the other socket has passed the proxy.
+        // The leave must not overtake that socket's command, and so waits for the reply.
+        if !has(Feature::Resp3) {
+            path.resume();
+        }
         assert!(wait_until(LONG, || server.members("jobs") == 0));
     });
 }
