@@ -79,7 +79,9 @@ fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
         assert!(wait_until(LONG, is_reserved));
         if is_signalled {
             run.signal(libc::SIGTERM);
-        } else {
+        }
+        // With RESP2 the removal waits for the claim's reply, so the proxy sees no `HDEL` to cut at.
+        if !is_signalled || !has(Feature::Resp3) {
             first_connection.recv().unwrap().shutdown(std::net::Shutdown::Both).unwrap();
         }
         let ended = run.wait();
