@@ -39,12 +39,14 @@ released_tests() {
     local -x CARGO_PROFILE_DEV_DEBUG PORTALOCK_ASSETS
     choose_runner
     PORTALOCK_ASSETS=$dir/assets
+    # The releases share Go's cache, which keeps the flags of pkg-config. Those of 0.9.0 lack the folder that older tests expect.
+    local -x LIBRARY_PATH=$dir/target/debug/go/lib${LIBRARY_PATH:+:$LIBRARY_PATH}
     prepare "tools that the tests need" need_for_tests || return
     dev.d/link-dependencies "$TARGET/debug" "$dir/target/debug"
     for revision in "${BEFORE[@]: -3}"; do
         prepare "the tests of $revision" released_tree "$dir/source" "$revision" || continue
         tests "the tests of $revision with this version" env -C "$dir/source" "CARGO_TARGET_DIR=$dir/target" CARGO_INCREMENTAL=0 \
-            "${RUN[@]}" --test programs -- "$@"
+            "${RUN[@]}" --profile released --test programs -- "$@"
     done
 }
 
