@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::portalock;
 use crate::process::{LONG, Running};
 use crate::signals::is_stopped;
-use crate::support::features::{Feature, has};
+use crate::support::features::{Feature, has, without_fallback};
 use crate::support::locks::lone_lock;
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::settled;
@@ -50,8 +50,7 @@ fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
 
 #[test]
 fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
-    // After a fall back to RESP2, the run would not use its first connection any more.
-    let (query, sockets) = if has(Feature::Resp3) { ("", 1) } else { ("?protocol=resp2", 2) };
+    let sockets = if has(Feature::Resp3) { 1 } else { 2 };
     for is_signalled in [false, true] {
         let server = settled();
         let (sender, first_connection) = std::sync::mpsc::channel();
@@ -73,7 +72,7 @@ fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
                 piece.bytes.clear();
             }
         });
-        let url = proxy.url() + query;
+        let url = without_fallback(proxy.url());
         let run = start(&server, &format!("--url {url} run --reconnect -n job echo ran"));
         let is_reserved = || server.run::<bool>(&["EXISTS", "job-lock-hold"]);
         assert!(wait_until(LONG, is_reserved));

@@ -179,3 +179,10 @@ pub fn is_finding_of_version(subject: &str) -> bool {
         _ => false,
     }
 }
+
+/// Lets a URL without parameters ask for RESP2, if the client would fall back to it. That fallback
+/// repeats the first join, which disturbs counts of members, and can cost a warning and fencing
+/// tokens.
+pub fn without_fallback(url: String) -> String {
+    if has(Feature::Resp3) { url } else { url + "?protocol=resp2" }
+}

@@ -228,13 +228,12 @@ impl Server {
         format!("unix://{}{}", self.socket().display(), wanted_protocol())
     }
 
-    /// Like [`url`](Self::url), but it asks for RESP2 if the client would fall back to it. That
-    /// fallback repeats the first join, and can cost a warning and fencing tokens.
+    /// Like [`url`](Self::url), but [without a fallback](features::without_fallback).
     pub fn url_without_fallback(&self) -> String {
-        if self.in_memory.is_some() || features::has(features::Feature::Resp3) {
+        if self.in_memory.is_some() || !wanted_protocol().is_empty() {
             return self.url();
         }
-        format!("unix://{}?protocol=resp2", self.socket().display())
+        features::without_fallback(self.url())
     }
 
     /// Returns the URL with the TCP port.

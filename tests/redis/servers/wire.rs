@@ -8,7 +8,7 @@ use portalock::{Client, ClientOptions, LockOptions, Status};
 
 use crate::support::dice::Dice;
 use crate::support::fake::Fake;
-use crate::support::features::{Feature, has};
+use crate::support::features::without_fallback;
 use crate::support::locks::patient_lock;
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
@@ -75,19 +75,17 @@ fn replies_can_come_in_pieces_of_any_size() {
 #[test]
 fn a_huge_message_in_pieces_costs_no_lock() {
     let server = Server::start();
-    let url = in_pieces(&server, 50_000, Dice::new());
+    let url = without_fallback(in_pieces(&server, 50_000, Dice::new()));
     let (holder, waiter) = (lone_lock(&url, "jobs"), lone_lock(&url, "jobs"));
     holder.on_lost(Some(Box::new(|loss| panic!("lost: {loss:?}"))));
     holder.acquire(wait(20_000)).unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| waiter.acquire(wait(20_000)));
         server.await_waiters("jobs", 1);
-        // The waiter follows the events. With RESP2 the holder may too, if it has met its own first
-        // connection.
+        // The waiter follows the events.
         for (channel, followers) in [("jobs", 2), ("jobs-lock-events", 1)] {
             let receivers: u64 = server.run(&["PUBLISH", channel, &"x\r\n".repeat(1 << 19)]);
-            assert!(receivers >= followers, "{channel}: {receivers}");
-            assert!(receivers == followers || !has(Feature::Resp3), "{channel}: {receivers}");
+            assert_eq!(receivers, followers, "{channel}");
         }
         holder.release().unwrap();
         waiting.join().unwrap().unwrap();
