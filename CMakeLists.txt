@@ -112,6 +112,11 @@ if(PORTALOCK_RUST_TARGET)
   list(APPEND cargo_args --target "${PORTALOCK_RUST_TARGET}")
   set(built "${cargo_dir}/${PORTALOCK_RUST_TARGET}/${profile}")
 else()
+  # This is no error, because CARGO may be a wrapper that chooses the target.
+  if(CMAKE_CROSSCOMPILING)
+    message(WARNING "portalock: this is a cross build, but cargo builds for this machine; set PORTALOCK_RUST_TARGET, "
+                    "for example to aarch64-unknown-linux-gnu")
+  endif()
   # For musl, the Rust of rustup links statically by default, and then makes no shared library.
   list(APPEND cargo_args --config [=[target.'cfg(target_env="musl")'.rustflags=["-Ctarget-feature=-crt-static"]]=])
 endif()

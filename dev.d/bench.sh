@@ -30,7 +30,8 @@ need_postgres() {
 
 need_bench() {
     need_rust && need_redis && need_etcd && need_postgres && need_ruby &&
-        need node nodejs npm npm go golang-go pkg-config pkg-config strace strace || return
+        need node nodejs npm npm go golang-go pkg-config pkg-config strace strace openssl openssl || return
+    [ -d /usr/share/gocode/src/github.com/gomodule/redigo ] || install golang-github-gomodule-redigo-dev || return
     need_python "${BENCH_PYTHON%/bin/python}" portalocker,redis,redis_lock,etcd3gw,psycopg \
         portalocker==4.5.0 redis==8.1.0 python-redis-lock==4.0.1 etcd3gw==2.7.0 'psycopg[binary]==3.3.9' || return
     if [ ! -d "$BENCH_NODE/node_modules/redlock" ] || [ ! -d "$BENCH_NODE/node_modules/ioredis" ]; then
@@ -53,9 +54,13 @@ build_pairs() {
         "$PWD/include" >"$lib/portalock.pc" || return
     cc -std=c11 -D_GNU_SOURCE -O2 -Wall -Wextra -Werror -Iinclude bench/pair/pair.c \
         -o "$BENCH_PAIR/C" "-L$lib" -lportalock || return
-    (cd bench/pair/go &&
-        PKG_CONFIG_PATH=$lib LIBRARY_PATH=$lib GOCACHE=$TARGET/debug/go/cache GOPATH=$BENCH_PAIR/path GOPROXY=off GOENV=off \
-            GOWORK=off GOTOOLCHAIN=local GOFLAGS='' CGO_ENABLED=1 go build -o "$BENCH_PAIR/Go" .)
+    local -x PKG_CONFIG_PATH=$lib LIBRARY_PATH=$lib GOCACHE=$TARGET/debug/go/cache GOPATH=$BENCH_PAIR/path GOPROXY=off GOENV=off \
+        GOWORK=off GOTOOLCHAIN=local GOFLAGS='' CGO_ENABLED=1
+    (cd bench/pair/go && go build -o "$BENCH_PAIR/Go" .) || return
+    # Debian installs redigo for builds without modules.
+    local bindings=$GOPATH/src/github.com/portalock/portalock/bindings
+    mkdir -p "$bindings" && ln -sfn "$PWD/bindings/go" "$bindings/go" &&
+        GO111MODULE=off GOPATH=$GOPATH:/usr/share/gocode go build -o "$BENCH_PAIR/service" bench/service/main.go
 }
 
 # cmd_bench [--quick] [--save] [--only SECTION]..., or cmd_bench --build

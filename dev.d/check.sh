@@ -35,7 +35,7 @@ tests_like_macos() {
         loss::{a_loss_ends,children_of_the_command,with_reconnect}
 }
 
-# Runs the simulator and the explorer with all their seeds and states. It uses the build of `./dev test`, whose library the next
+# Runs all seeds of the simulator, and a wider search of the explorer. It uses the build of `./dev test`, whose library the next
 # build replaces. So it starts the programs without cargo.
 begin_all_seeds() {
     local programs
@@ -45,7 +45,7 @@ begin_all_seeds() {
     )
     [ ${#programs[@]} = 2 ] || { cat "$LOGS/build" && exit 1; }
     # shellcheck disable=SC2016 # for the inner shell
-    begin "all seeds and states" nice "${HUGE_PAGES[@]}" bash -c 'for program; do "$program" || code=1; done; exit "${code:-0}"' - "${programs[@]}"
+    begin "simulator and explorer" nice "${HUGE_PAGES[@]}" bash -c 'for program; do "$program" || code=1; done; exit "${code:-0}"' - "${programs[@]}"
 }
 
 cmd_check() {
@@ -56,7 +56,7 @@ cmd_check() {
     choose_runner
     # Everything is built once.
     export CARGO_INCREMENTAL=0
-    begin "build of tests/repository" "${RUN[@]}" --test repository --test programs --no-run
+    begin "build of tests/repository" "${RUN[@]}" --test repository --test programs --test sweep --no-run
     prepare "tools that the checks need" need_for_check
     prepare "tools that the bench needs" need_bench
     prepare "cargo-deny" need_deny
@@ -82,6 +82,7 @@ cmd_check() {
     tests "Go's race detector, and C++ with clang" "${RUN[@]}" --test programs -- go::the_tests_pass_with_all_checks _with_clang
     tests_like_macos
     finish check "the bench"
-    finish tests "all seeds and states"
+    tests "failing system calls" "${RUN[@]}" --test sweep
+    finish tests "simulator and explorer"
     exit 0
 }

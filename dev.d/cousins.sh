@@ -93,10 +93,20 @@ library_path() {
     find "$1" -name '*.so*' -printf '%h\n' | sort -u | paste -sd :
 }
 
-debian_mirror() {
+host_mirror() {
     # shellcheck disable=SC2016
     apt-get indextargets --format '$(LABEL) $(REPO_URI)' 'Created-By: Packages' |
         sed -n 's/^Debian //p' | head -n 1 | grep .
+}
+
+# debian_mirror SUITE: prints the host's mirror, or Debian's archive for a release that has left the mirrors.
+debian_mirror() {
+    local mirror scratch
+    mirror=$(host_mirror) && scratch=$(mktemp -d) || return
+    /usr/lib/apt/apt-helper -qq -o APT::Sandbox::User=root download-file "${mirror%/}/dists/$1/InRelease" "$scratch/release" >&2 ||
+        mirror=http://archive.debian.org/debian
+    rm -r "$scratch"
+    echo "$mirror"
 }
 
 # cousin_packages FOLDER SUITE PACKAGE...: unpacks Debian packages without installing them.
@@ -108,8 +118,8 @@ cousin_packages() {
         -o Acquire::Languages=none -o APT::Sandbox::User=root)
     if [ ! -e "$apt/ready" ]; then
         mkdir -p "$apt/lists/partial" "$apt/archives/partial" && : >"$apt/status" || return
-        mirror=$(debian_mirror) || return
         for suite in "${suites[@]}"; do
+            mirror=$(debian_mirror "$suite") || return
             echo "deb [target=Packages signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main"
         done >"$apt/sources"
         apt-get "${options[@]}" update && : >"$apt/ready" || return
@@ -136,13 +146,12 @@ need_cousin() {
 
 # --- The tests ------------------------------------------------------------------------------------
 
-# cousin_tests STEP NAME "SUITE..." FILTER...: runs tests on a server. The log has only those that fail.
+# cousin_tests STEP NAME "SUITE..." FILTER...: runs tests on a server.
 cousin_tests() {
     local suites server=$COUSINS/$2/server
     local REPEAT="${PORTALOCK_THREAD_SETTINGS:+PORTALOCK_THREAD_SETTINGS=${PORTALOCK_THREAD_SETTINGS@Q} }PORTALOCK_SERVER=${server@Q} $REPEAT"
     read -r -a suites <<<"$3"
-    tests "$1" env "PORTALOCK_SERVER=$server" NEXTEST_STATUS_LEVEL=fail \
-        "${RUN[@]}" "${suites[@]/#/--test=}" -- "${@:4}"
+    tests "$1" env "PORTALOCK_SERVER=$server" "${RUN[@]}" "${suites[@]/#/--test=}" -- "${@:4}"
 }
 
 # on_cousin NAME WHAT SUITE FILTER...: a step of `./dev test` on another server. It is skipped on a machine that cannot get the server.

@@ -19,10 +19,13 @@ leave_out() {
 # released_tree FOLDER REVISION: puts today's sources and the tests of the release together. Today's files keep their times, so
 # cargo compiles the library again only after a change.
 released_tree() {
-    local file name action suite
+    local file name action suite module
     rm -rf "$1" && mkdir -p "$1" &&
         git ls-files -z -- "${RELEASED_PATHS[@]/#/:!}" | tar --null -T - -c | tar -x -C "$1" &&
         git archive "$2" -- "${RELEASED_PATHS[@]}" | tar -x --touch -C "$1" || return
+    # The owner may have renamed the Go module since.
+    module=$(git show "$2:bindings/go/go.mod" | sed -n 's/^module //p') &&
+        find "$1" \( -name '*.go' -o -name go.mod \) -exec sed -i "s|$module|$GO_MODULE|" {} + || return
     # These suites have one C program each, which is not worth a build of the whole suite.
     for suite in cluster sentinel; do
         echo "#[path = \"../$suite/c.rs\"] mod c_$suite;" >>"$1/tests/programs/main.rs"

@@ -12,7 +12,7 @@ need_system() {
     echo "dev: installing Debian $suite for $architecture into $dir"
     as_root rm -rf --one-file-system "$dir" "$dir.has" && mkdir -p "$SYSTEMS" || return
     as_root mmdebstrap --variant=minbase "--architectures=$architecture" \
-        "--include=$(IFS=, && echo "${*:2}")" "$suite" "$dir" "$(debian_mirror)" &&
+        "--include=$(IFS=, && echo "${*:2}")" "$suite" "$dir" "$(debian_mirror "$suite")" &&
         echo "$*" >"$dir.has"
 }
 
@@ -52,8 +52,8 @@ tested_packages() {
 }
 
 export PACKING PACKAGES
-# The last version without a line, and the releases 0.1.0, whose line has no seats, to 0.9.0, oldest first.
-BEFORE=(c940fa5 8f6f558 58f3679 4972b41 03f22915 d6661266 10f0ca6e 9e9fdfdc ffa8b8ad 30537041)
+# The last version without a line, and the releases 0.1.0, whose line has no seats, to 0.10.0, oldest first.
+BEFORE=(c940fa5 8f6f558 58f3679 4972b41 03f22915 d6661266 10f0ca6e 9e9fdfdc ffa8b8ad 30537041 88abcbbe)
 
 # sources_at REVISION FOLDER: puts the sources of an earlier version into an empty folder.
 sources_at() { rm -rf "$2" && mkdir -p "$2" && git archive "$1" | tar -x -C "$2"; }
@@ -73,20 +73,20 @@ before_and_now() {
 }
 export -f before_and_now
 
-# need_semver_checks: installs cargo-semver-checks. Only its newest version knows the newest Rust.
+# need_semver_checks: installs cargo-semver-checks. Each version knows only a few of Rust, so raise it with the workflows' image.
 need_semver_checks() {
-    local dir=$PACKING/semver
+    local version=0.51.0 dir=$PACKING/semver
     export PATH=$dir/bin:$PATH
-    command -v cargo-semver-checks >/dev/null && return
-    echo "dev: installing cargo-semver-checks from crates.io into $dir"
+    [ "$(cargo semver-checks --version 2>/dev/null)" != "cargo-semver-checks $version" ] || return 0
+    echo "dev: installing cargo-semver-checks $version from crates.io into $dir"
     # This build takes ten minutes, and half an hour with all optimisations.
     CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_PROFILE_RELEASE_LTO=off CARGO_TARGET_DIR=$dir/target \
-        cargo install -q --locked --root "$dir" cargo-semver-checks && rm -rf "$dir/target"
+        cargo install -q --locked --root "$dir" "cargo-semver-checks@$version" && rm -rf "$dir/target"
 }
 
 # The sources whose Rust API this version has to offer. Set it to each release, and to each incompatible change that the
 # change log lists (docs/compatibility.md).
-export RUST_API=30537041
+export RUST_API=88abcbbe
 
 # Without a release type, the step from 0.7 to 0.8 would count as a major one, and nothing would be checked.
 rust_api() {
@@ -115,11 +115,11 @@ conan_package() {
 }
 export -f conan_package
 
-# compiles_for TRIPLE: only checks that the sources compile, because there is no such system here.
+# compiles_for TRIPLE: only checks that the sources and the tests of `cargo test` compile, because there is no such system here.
 compiles_for() {
     has_std "$1" "sources on $1" || return 0
     check "sources on $1" env "CARGO_TARGET_DIR=$PACKING/cargo" \
-        packaging/cargo check --locked --target "$1" --lib --bins --features command
+        packaging/cargo check --locked --target "$1" --all-targets --features command
 }
 
 # has_std TRIPLE STEP: notes the step as skipped if nothing can be compiled for this target.
@@ -144,7 +144,17 @@ test_aarch64() {
 test_container() {
     prepare "tools for the container" need buildah buildah jq jq curl curl ip iproute2 pgrep procps redis-cli redis-tools &&
         SYSTEMS=$SYSTEMS/minimal prepare "a minimal Debian 12" need_system bookworm-amd64 apt &&
-        tests "examples/container" packaging/test/container "$SYSTEMS/minimal/bookworm-amd64" "$PACKAGES"
+        tests "examples/container" env -C "$PACKING/source" packaging/test/container "$SYSTEMS/minimal/bookworm-amd64"
+}
+
+# Rehearses what the workflows run on macOS. It uses a copy of the sources, because the script builds in their folder.
+test_installed() {
+    local dir=$PACKING/installed
+    prepare "tools that the tests need" need_for_tests && prepare unzip need unzip unzip || return
+    rm -rf "$dir" && cp -r "$PACKING/source" "$dir" && mkdir "$dir/target" && ln -s "$PACKAGES" "$dir/target/packages"
+    begin ".ci/installed source" env CMAKE_BUILD_TYPE=Debug "$dir/.ci/installed" source "$dir/prefix"
+    check ".ci/installed packages" "$dir/.ci/installed" packages
+    finish check ".ci/installed source"
 }
 
 test_release() {
@@ -181,6 +191,7 @@ test_packages() {
     prepare "a server, for the container and the earlier versions" need_redis
     test_container
     test_release
+    test_installed
     released_tests
     header_tests
     check "the Rust API" bash -c rust_api

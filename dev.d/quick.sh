@@ -37,7 +37,7 @@ may_have() {
 matching_tests() {
     local filter=$1 suite plain=() optimised=() sources
     [[ $filter =~ ^[[:alnum:]_:]+$ ]] || die "a filter is the name of a suite, or a part of the name of a test: $filter"
-    local suites=("${SUITES[@]}" "${OPTIMISED[@]}" repository)
+    local suites=("${SUITES[@]}" "${OPTIMISED[@]}" repository sweep)
     if [[ " ${suites[*]} " = *" $filter "* ]]; then
         suites=("$filter") filter=
     elif may_have "$filter" src; then
@@ -52,7 +52,7 @@ matching_tests() {
         esac
         case $suite in
         repository) prepare "tools for tests/$suite" need_for_check ;;
-        chaos | cluster | command | interop | mixed | programs | redis | sentinel) prepare "tools for tests/$suite" need_for_tests ;;
+        chaos | cluster | command | interop | mixed | programs | redis | sentinel | sweep) prepare "tools for tests/$suite" need_for_tests ;;
         esac
     done
     RUN+=(--no-tests=pass)

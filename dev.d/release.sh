@@ -23,6 +23,13 @@ require_clean_tree() {
     [ -z "$changes" ] || die "the tree has uncommitted changes:"$'\n'"$changes"
 }
 
+# Go fetches a module from the repository that its name says, so tags in another one would serve nobody.
+require_repository() {
+    local name=${GITHUB_REPOSITORY:-}
+    [[ -z $name || $GO_MODULE = "github.com/${name,,}/bindings/go" ]] ||
+        die "the repository is $name, but the Go module is $GO_MODULE. docs/internals/releases.md says how to rename it"
+}
+
 # require_version VERSION
 require_version() {
     local newest
@@ -95,6 +102,7 @@ cmd_release() {
     tags=(refs/tags/{,bindings/go/,bindings/go/portalockprom/}"v$version")
     # After a push to a remote's name, git updates the local refs that track it. They would name a commit that is not here.
     url=$(git remote get-url --push "$1" 2>/dev/null) || url=$1
+    require_repository
     require_clean_tree
     require_version "$version"
     require_new_tags "$url" "${tags[@]}"

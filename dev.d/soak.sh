@@ -6,10 +6,12 @@ cmd_soak() {
     case ${1:-all} in
     tests) soak_tests "${2:-3}" ;;
     times) soak_times "${@:2}" ;;
+    explorer) soak_explorer "${@:2}" ;;
     sim) "${CORE[@]}" --test sim soak -- --ignored --nocapture ;;
     threads)
         PORTALOCK_JUDGE_SECONDS=${PORTALOCK_JUDGE_SECONDS:-600} cargo test "${FEATURES[@]}" --test programs judge::
         ;;
+    sweep) PORTALOCK_SOAK=1 cargo test "${FEATURES[@]}" --test sweep -- --nocapture ;;
     chaos)
         cargo test "${FEATURES[@]}" --test chaos failovers:: -- --ignored --nocapture || return
         PORTALOCK_CHAOS_SECONDS=${PORTALOCK_CHAOS_SECONDS:-1800} \
@@ -22,18 +24,28 @@ cmd_soak() {
         ;;
     all)
         local code=0
-        PORTALOCK_SOAK=1 PORTALOCK_MODEL_SECONDS=${PORTALOCK_MODEL_SECONDS:-300} \
-            "${CORE[@]}" --test model -- --include-ignored --nocapture --test-threads 2 || code=1
+        PORTALOCK_MODEL_SECONDS=${PORTALOCK_MODEL_SECONDS:-300} soak_explorer --include-ignored || code=1
         PORTALOCK_SOAK=1 cargo test "${FEATURES[@]}" --test interop storm -- --nocapture || code=1
         ./dev soak times || code=1
         cmd_soak load || code=1
         cmd_soak sim || code=1
         cmd_soak threads || code=1
+        cmd_soak sweep || code=1
         cmd_soak chaos || code=1
         return "$code"
         ;;
     *) misused ;;
     esac
+}
+
+# soak_explorer [ARGUMENT...]: the arguments go to the test program. This is no counted step, which would be stopped after an
+# hour. Only two cases run at a time, because a large one needs gigabytes.
+soak_explorer() {
+    local log=$TARGET/explorer.log code=0
+    mkdir -p "$TARGET" || return
+    PORTALOCK_SOAK=1 "${CORE[@]}" --test model -- --nocapture --test-threads 2 "$@" 2>&1 | tee "$log" || code=1
+    count_explored_cases "$log"
+    return "$code"
 }
 
 # soak_tests ROUNDS

@@ -93,7 +93,8 @@ finish() {
     # If a build fails or a test program crashes, no failed test is reported.
     [ "$code" = 0 ] || [ "$bad" != 0 ] || bad=1
     PASSED=$((PASSED + good))
-    [ "$bad" = 0 ] || { cat "$log" && failed "$bad" "$2" "${names[@]}"; }
+    [ "$bad" = 0 ] || { without_passed_tests "$log" && failed "$bad" "$2" "${names[@]}"; }
+    count_explored_cases "$log"
     echo "$good passed, $bad failed${skips[0]:+, ${#skips[@]} skipped} ($((SECONDS - begun)) s)"
     [ "$bad" = 0 ]
 }
@@ -125,6 +126,24 @@ count() {
         }
         END { print good + 0, bad + 0 }' "$1"
 }
+
+# count_explored_cases LOG: sums up the explorer's lines, if the log has any. A case also passes if it is cut short, so the count
+# of tests does not say what is proved. A search that ends at a fault, as a mutant's does, is not counted.
+# model: NAME: no fault: 1200 states, 3400 transitions, ..., cut short
+count_explored_cases() {
+    awk -F ': no fault: ' '
+        /model: / && NF == 2 {
+            cases++
+            states += $2
+            if (/, cut short$/) cut++
+        }
+        END {
+            if (cases) printf "explorer: %d of %d cases complete, %d cut short, %.0f states\n", cases - cut, cases, cut, states
+        }' "$1"
+}
+
+# without_passed_tests LOG: prints the other lines.
+without_passed_tests() { sed -E '/^ *PASS \[/d; /^test .* \.\.\. ok$/d' "$1"; }
 
 # failed_tests LOG: prints their names.
 # cargo:   test loss::a_loss_is_reported ... FAILED

@@ -51,7 +51,7 @@
 /**
  * The minor version. It rises when something is added.
  */
-#define PORTALOCK_VERSION_MINOR 10
+#define PORTALOCK_VERSION_MINOR 11
 
 /**
  * The patch version. It rises when something is fixed.
@@ -61,7 +61,7 @@
 /**
  * The whole version. `pl_version` returns the version of the library at run time.
  */
-#define PORTALOCK_VERSION_STRING "0.10.0"
+#define PORTALOCK_VERSION_STRING "0.11.0"
 
 
 /**
@@ -1420,6 +1420,7 @@ pl_status pl_hold_release_wait(struct pl_lock *lock,
 /**
  * Asks who holds a lock and who waits for it. Changes nothing. Blocks. It uses a connection of its own, which the
  * client keeps for the next question, up to `pool_size` of them. For a semaphore, use `pl_probe_permits`.
+ * Of the waiters on one shared connection, those behind the first are left out.
  *
  * @param client      the client
  * @param channel     the name of the lock
@@ -2774,7 +2775,7 @@ const char *pl_status_name(pl_status status);
 bool pl_status_retryable(pl_status status);
 
 /**
- * Returns the version of the library at run time, such as `"0.10.0"`. The `PORTALOCK_VERSION_…` macros have
+ * Returns the version of the library at run time, such as `"0.11.0"`. The `PORTALOCK_VERSION_…` macros have
  * the version of the header. The string lives forever. Thread-safe.
  */
 const char *pl_version(void);

@@ -45,6 +45,10 @@ pub use api::*;
 #[doc(hidden)]
 pub use base::backoff::Backoff;
 #[doc(hidden)]
+pub use base::passing::{retry_at_once, retry_when_ready};
+#[doc(hidden)]
+pub use base::pem_source::may_be_key;
+#[doc(hidden)]
 pub use doctor::TimeLimit;
 pub use doctor::{Finding, Severity};
 pub use observe::{

@@ -7,6 +7,7 @@ mod contention;
 mod crowds;
 mod distance;
 mod faults;
+mod go_service;
 mod hand_overs;
 mod idle;
 mod languages;
@@ -39,10 +40,11 @@ const SAMPLES_OF_P99: usize = 200;
 
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 14] = [
+pub const SECTIONS: [(&str, Steps); 15] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
     ("languages", &[Bench::languages, Bench::runs]),
+    ("go-service", &[Bench::go_service]),
     ("hand-overs", &[Bench::hand_overs, Bench::deaths, Bench::stopped_holder, Bench::standby]),
     ("idle", &[Bench::held, Bench::cost_of_is_held]),
     ("contention", &[Bench::fairness, Bench::timeouts]),

@@ -155,7 +155,8 @@ pub fn installed(program: &str) -> Command {
     Command::new(format!("{}/{program}", std::env::var("PORTALOCK_BENCH_PAIR").unwrap()))
 }
 
-/// The form of the gem that makes a lock object for each pair.
+/// The forms of the bindings that make a lock object for each pair.
+pub const GO_FUNCTION: &str = "Go: `client.WithLock`";
 pub const RUBY_BLOCK: &str = "Ruby: `Portalock.synchronize`";
 
 /// A measured process. It ends with this value.
@@ -174,6 +175,7 @@ impl Worker {
                 python
             }
             "C" | "Go" => installed(who),
+            GO_FUNCTION => installed("Go"),
             "Ruby" | RUBY_BLOCK => {
                 let mut ruby = Command::new("ruby");
                 ruby.args(["-I", concat!(env!("CARGO_MANIFEST_DIR"), "/../bindings/ruby/lib")]);

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -190,6 +191,8 @@ func (c *Client) Ping(ctx context.Context) (time.Duration, error) {
 // Holders returns the holders and waiters of a lock: holders first, then waiters in their order. It changes nothing on
 // the server. It uses a connection of its own, which the client keeps for the next query.
 //
+// If several acquires on one shared connection want the lock, Holders leaves out those that wait behind the first.
+//
 // Holders fails with [ErrUnclear] if some holders or waiters do not answer. The lock may then be held. Holders waits
 // about 0.8 s for the answers. If ctx has a deadline, it waits for most of the time until that deadline instead. The
 // other errors are [ErrInvalid], [ErrClosed], the error of ctx, and the reason why the server cannot be used.
@@ -206,11 +209,25 @@ func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 //
 // Two Mutexes with the same name compete for the same lock, as if they were in different processes.
 func (c *Client) NewMutex(name string, options ...MutexOption) (*Mutex, error) {
-	text, err := cString(name)
-	if err != nil {
+	return withFinalizer(c.newSingleMutex(name, options))
+}
+
+// withFinalizer lets the garbage collector close a new Mutex if the program forgets to.
+func withFinalizer(mutex *Mutex, err error) (*Mutex, error) {
+	if err == nil {
+		runtime.SetFinalizer(mutex, func(mutex *Mutex) { go mutex.forgotten() })
+	}
+	return mutex, err
+}
+
+func (c *Client) newSingleMutex(name string, options []MutexOption) (*Mutex, error) {
+	if err := checkText(name); err != nil {
 		return nil, err
 	}
-	defer C.free(unsafe.Pointer(text))
+	// The library copies the name, so it can stay in Go's memory, which saves two calls of C.
+	terminated := make([]byte, len(name)+1)
+	copy(terminated, name)
+	text := (*C.char)(unsafe.Pointer(&terminated[0]))
 	c.core.threads.brief.enter()
 	defer c.core.threads.brief.leave()
 	return c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
@@ -229,9 +246,7 @@ func (c *Client) newMutex(options []MutexOption, construct constructor) (*Mutex,
 	if err != nil {
 		return nil, err
 	}
-	mutex := &Mutex{core, c}
-	runtime.SetFinalizer(mutex, func(mutex *Mutex) { go mutex.forgotten() })
-	return mutex, nil
+	return &Mutex{core, c}, nil
 }
 
 // Close closes every Mutex of the client, and then the client. This releases the held locks, and ends all
@@ -314,11 +329,16 @@ func (k *clientCore) all() []*mutexCore {
 	return mutexes
 }
 
+func checkText(text string) error {
+	if strings.IndexByte(text, 0) >= 0 {
+		return newError(StatusInvalid, "a NUL in a name, label or url")
+	}
+	return nil
+}
+
 func cString(text string) (*C.char, error) {
-	for i := 0; i < len(text); i++ {
-		if text[i] == 0 {
-			return nil, newError(StatusInvalid, "a NUL in a name, label or url")
-		}
+	if err := checkText(text); err != nil {
+		return nil, err
 	}
 	return C.CString(text), nil
 }

@@ -2,15 +2,17 @@ package portalock
 
 // #include <portalock.h>
 //
+// /* The results of an acquire's first step, as one value. Output parameters would make Go allocate in each acquire. */
+// typedef struct { pl_status status; bool held; pl_error *error; } outcome;
+//
 // /* Starts an acquire without a callback, so that its result goes to the event queue of the client. */
-// static pl_status start(pl_lock *lock, pl_mode mode, int64_t timeout_ms, pl_error **error)
+// static outcome start(pl_lock *lock, pl_mode mode, int64_t timeout_ms)
 // {
 //     pl_acquired_callback none = {NULL, NULL, NULL};
-//     return pl_lock_acquire_start(lock, mode, timeout_ms, none, error);
+//     outcome result = {PL_OK, false, NULL};
+//     result.status = pl_lock_acquire_start(lock, mode, timeout_ms, none, &result.error);
+//     return result;
 // }
-//
-// /* The results of pl_lock_acquire_begin, as one value. Output parameters would make Go allocate in each acquire. */
-// typedef struct { pl_status status; bool held; pl_error *error; } outcome;
 //
 // static outcome begin_acquire(pl_lock *lock, pl_mode mode, int64_t timeout_ms)
 // {
@@ -121,6 +123,8 @@ type holding struct {
 	over chan struct{}
 	err  error
 	id   C.pl_hold
+	// cancel ends the context of the function of WithLock, while that runs.
+	cancel func(error)
 	// True if this holding belongs to a call of WithLock, which releases the lock when its function returns.
 	scoped bool
 	// True if Held or CertainFor has told the program that the lock is not held. That answer can come without a loss,
@@ -216,8 +220,8 @@ func (c *mutexCore) beginOrStart(mode C.pl_mode, limit C.int64_t) (bool, error) 
 }
 
 func (c *mutexCore) start(mode C.pl_mode, limit C.int64_t) error {
-	var e *C.pl_error
-	return failure(C.start(c.handle, mode, limit, &e), e)
+	result := C.start(c.handle, mode, limit)
+	return failure(result.status, result.error)
 }
 
 // abandon cancels an attempt without waiting for its end, and returns whether the attempt was still running. If the
@@ -339,6 +343,15 @@ func (h *holding) end(err error) {
 	h.err = err
 	if h.over != nil {
 		close(h.over)
+	}
+	h.cancelIfEnded()
+}
+
+// cancelIfEnded needs a goroutine, because cancel calls methods of the program's context, and the caller holds
+// mutexCore.mu.
+func (h *holding) cancelIfEnded() {
+	if h.err != nil && h.cancel != nil {
+		go h.cancel(h.err)
 	}
 }
 
@@ -532,6 +545,12 @@ const closePatience = 500 * time.Millisecond
 
 // awaitFreed waits until these closed mutexes have released their locks, but no longer than patience.
 func awaitFreed(patience time.Duration, mutexes ...*mutexCore) {
+	for len(mutexes) > 0 && mutexes[0].isFreed() {
+		mutexes = mutexes[1:]
+	}
+	if len(mutexes) == 0 {
+		return
+	}
 	late := time.NewTimer(patience)
 	defer late.Stop()
 	for _, mutex := range mutexes {
@@ -540,6 +559,15 @@ func awaitFreed(patience time.Duration, mutexes ...*mutexCore) {
 		case <-late.C:
 			return
 		}
+	}
+}
+
+func (c *mutexCore) isFreed() bool {
+	select {
+	case <-c.freed:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -3,30 +3,37 @@ package portalock
 // #include <portalock.h>
 //
 // typedef struct {
-//     pl_event *event;
+//     /* 0 if there is no event. */
 //     pl_event_type type;
 //     pl_status status;
 //     uintptr_t tag;
+//     /* The event, if its message is needed. The caller frees it. */
+//     pl_event *failure;
 // } fetched;
 //
 // /* Fetches the oldest event and its data in one call from Go. */
-// static pl_status fetch(const pl_client *client, fetched *to)
+// static fetched fetch(const pl_client *client)
 // {
+//     fetched result = {0, PL_OK, 0, NULL};
 //     pl_event *event = NULL;
-//     pl_status status = pl_client_next_event(client, 0, &event, NULL);
-//     if (status != PL_OK || event == NULL)
-//         return status;
-//     to->event = event;
-//     to->type = pl_event_type_of(event);
-//     to->status = pl_event_status(event);
-//     to->tag = (uintptr_t)pl_lock_data(pl_event_lock(event));
-//     return PL_OK;
+//     if (pl_client_next_event(client, 0, &event, NULL) != PL_OK || event == NULL)
+//         return result;
+//     result.type = pl_event_type_of(event);
+//     result.status = pl_event_status(event);
+//     result.tag = (uintptr_t)pl_lock_data(pl_event_lock(event));
+//     if (result.status == PL_OK)
+//         pl_event_free(event);
+//     else
+//         result.failure = event;
+//     return result;
 // }
 //
-// /* Stores the tag by which an event finds its Mutex. The tag is a number, because C must not keep a Go pointer. */
-// static pl_status set_tag(pl_lock *lock, uintptr_t tag)
+// /* Stores the tag by which an event finds its Mutex, and returns the lock's name. The tag is a number, because C must
+//  * not keep a Go pointer. */
+// static const char *adopt(pl_lock *lock, uintptr_t tag)
 // {
-//     return pl_lock_set_data(lock, (void *)tag, NULL);
+//     pl_lock_set_data(lock, (void *)tag, NULL);
+//     return pl_lock_name(lock);
 // }
 import "C"
 
@@ -66,8 +73,8 @@ func (k *clientCore) add(s *mutexSettings, construct constructor) (*mutexCore, e
 		return nil, err
 	}
 	tag := k.lastTag.Add(1)
-	C.set_tag(handle, C.uintptr_t(tag))
-	mutex := newMutexCore(k, handle, tag, C.GoString(C.pl_lock_name(handle)), s)
+	name := C.GoString(C.adopt(handle, C.uintptr_t(tag)))
+	mutex := newMutexCore(k, handle, tag, name, s)
 	if !k.register(mutex) {
 		C.pl_lock_free(handle)
 		return nil, closedError("the Client")
@@ -124,16 +131,13 @@ func (k *clientCore) handleNext(handle *C.pl_client) bool {
 }
 
 func fetchEvent(handle *C.pl_client) (event, bool) {
-	var raw C.fetched
-	if C.fetch(handle, &raw) != C.PL_OK || raw.event == nil {
-		return event{}, false
-	}
-	defer C.pl_event_free(raw.event)
+	raw := C.fetch(handle)
 	e := event{kind: int(raw._type), status: Status(raw.status), tag: uintptr(raw.tag)}
-	if e.status != C.PL_OK {
-		e.words = C.GoString(C.pl_event_message(raw.event))
+	if raw.failure != nil {
+		e.words = C.GoString(C.pl_event_message(raw.failure))
+		C.pl_event_free(raw.failure)
 	}
-	return e, true
+	return e, e.kind != 0
 }
 
 func (k *clientCore) dispatch(e event) {

@@ -44,9 +44,10 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 	}
 	c.core.threads.composites.enter()
 	defer c.core.threads.composites.leave()
-	set, err := c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
+	construct := func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_lockset_new(k, &names[0], &modes[0], C.size_t(len(entries)), o, l, e)
-	})
+	}
+	set, err := withFinalizer(c.newMutex(options, construct))
 	if err != nil {
 		return nil, err
 	}

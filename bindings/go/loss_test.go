@@ -285,6 +285,28 @@ func lockAgainAndAgain(mutex *Mutex) (lost int, err error) {
 	return lost, nil
 }
 
+func TestALossIsTheCauseEvenIfTheFunctionReturnsAtOnce(t *testing.T) {
+	s := start(t)
+	client := s.client(t)
+	for round := 0; round < 20; round++ {
+		var inner context.Context
+		severed := make(chan struct{})
+		err := client.WithLock(background, "quick", func(ctx context.Context) error {
+			inner = ctx
+			go func() {
+				defer close(severed)
+				s.sever(t, "quick")
+			}()
+			closes(t, "the loss", HoldOf(ctx).Lost())
+			return nil
+		})
+		closes(t, "the kill", severed)
+		if !errors.Is(err, ErrLost) || !errors.Is(Cause(inner), ErrLost) {
+			t.Fatal(err, Cause(inner))
+		}
+	}
+}
+
 func TestWithLockLeavesTheHoldAfterItsLossAlone(t *testing.T) {
 	s := start(t)
 	mutex := named(t, s.client(t), "own")

@@ -190,11 +190,13 @@ func TestAStalledVerifyEndsWithItsHoldOrItsMutex(t *testing.T) {
 
 func TestReleasesWithinAPeriodWaitForAFrozenServerTogether(t *testing.T) {
 	s := start(t)
-	mutexes := lockMany(t, s.client(t, WithSharedConnection()), 200, WithHoldAtLeast(time.Hour), WithSessionTimeout(time.Minute))
+	// Without a session timeout, only the wait of its own release can end a hold.
+	mutexes := lockMany(t, s.client(t, WithSharedConnection()), 200, WithHoldAtLeast(time.Hour),
+		WithHealthCheckInterval(0))
 	s.pause()
 	time.Sleep(untilDoubt)
 	begun := time.Now()
-	together(t, len(mutexes), func(i int) error { return mutexes[i].Unlock() })(ErrTimeout)
+	together(t, len(mutexes), func(i int) error { return mutexes[i].Unlock() })(ErrLost)
 	if took := time.Since(begun); took > atMost(1500*time.Millisecond) {
 		t.Fatal(took)
 	}

@@ -41,7 +41,8 @@ func (m *Mutex) WithRLock(ctx context.Context, f func(ctx context.Context) error
 func (c *Client) WithLock(
 	ctx context.Context, name string, f func(ctx context.Context) error, options ...MutexOption,
 ) error {
-	mutex, err := c.NewMutex(name, options...)
+	// This Mutex cannot be forgotten, so it needs no finalizer.
+	mutex, err := c.newSingleMutex(name, options)
 	if err != nil {
 		return err
 	}
@@ -59,24 +60,33 @@ func (m *Mutex) with(
 	if err != nil {
 		return nil, err
 	}
-	held, over := hold.held, hold.Lost()
+	held = hold.held
 	inner, cancel := withCause(hold.addTo(ctx))
-	left := make(chan struct{})
-	go func() {
-		select {
-		case <-over:
-			cancel(held.err)
-		case <-left:
-		}
-	}()
+	m.core.cancelAtEnd(held, cancel)
 	defer func() {
-		close(left)
-		cancel(nil)
+		// f may have seen a loss before the context has, and the cause still has to be that loss.
+		cancel(m.core.stopCancelling(held))
 		hold.releaseMu.Lock()
 		defer hold.releaseMu.Unlock()
 		err = joined(m.core.unlock(releaseCall{own: held}), err)
 	}()
 	return held, f(inner)
+}
+
+// cancelAtEnd sets the function that is called when the holding ends with an error, such as a loss.
+func (c *mutexCore) cancelAtEnd(held *holding, cancel func(error)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	held.cancel = cancel
+	held.cancelIfEnded()
+}
+
+// stopCancelling undoes cancelAtEnd, and returns the error with which the holding has ended, if it has.
+func (c *mutexCore) stopCancelling(held *holding) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	held.cancel = nil
+	return held.err
 }
 
 // joined combines the error of the release and the error that the function of WithLock has returned. The status of the

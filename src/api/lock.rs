@@ -111,7 +111,7 @@ impl Lock {
     /// must neither block nor call the library. A second listener is ignored.
     #[doc(hidden)]
     pub fn on_wait(&self, listener: fn(WaitReason<'_>)) {
-        let _ = self.core.handle().on_wait.set(Box::new(listener));
+        self.core.handle().on_wait.get_or_init(|| listener);
     }
 
     /// For the command: the error that keeps the acquire from using the server, and since when it

@@ -93,6 +93,8 @@ pub struct Error {
 pub(crate) enum Cause {
     /// The server has reached `maxclients`.
     TooManyClients,
+    /// A script is running for too long.
+    Busy,
     UnknownCommand,
     /// The user may send the command, but not with this key or channel.
     ForbiddenName,
@@ -133,6 +135,12 @@ impl Error {
 
     pub(crate) fn cause(&self) -> Option<Cause> {
         self.cause
+    }
+
+    /// For the command: whether the server has answered that a script keeps it busy.
+    #[doc(hidden)]
+    pub fn is_of_busy_server(&self) -> bool {
+        self.cause == Some(Cause::Busy)
     }
 
     pub(crate) fn is_of_replica(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Loads Lua scripts.
 
-use once_cell::race::OnceBox;
+use super::once::OnceBox;
 
 /// A Lua script of the library. Its hash and its variant for clusters are computed on first use.
 /// `OnceBox` does that without a lock, which a fork could leave locked for ever in the child.
@@ -19,7 +19,7 @@ impl Script {
 
     /// The SHA-1 hash by which `EVALSHA` calls the script, once the server has got the text.
     pub(crate) fn hash(&self) -> &str {
-        self.hash.get_or_init(|| Box::new(redis::Script::new(self.text).get_hash().to_owned()))
+        self.hash.get_or_init(|| redis::Script::new(self.text).get_hash().to_owned())
     }
 
     /// Whether this argument of a command is the script's text or its hash.
@@ -30,11 +30,9 @@ impl Script {
     /// A variant of this script that uses the sharded pub/sub commands of a cluster.
     pub(crate) fn sharded(&'static self) -> &'static Self {
         let text = self.sharded_text.get_or_init(|| {
-            Box::new(
-                self.text.replace("'PUBLISH'", "'SPUBLISH'").replace("'NUMSUB'", "'SHARDNUMSUB'"),
-            )
+            self.text.replace("'PUBLISH'", "'SPUBLISH'").replace("'NUMSUB'", "'SHARDNUMSUB'")
         });
-        self.sharded.get_or_init(|| Box::new(Self::new(text)))
+        self.sharded.get_or_init(|| Self::new(text))
     }
 }
 

@@ -6,6 +6,21 @@ use std::time::{Duration, Instant};
 const TOO_MANY: u32 = 16;
 const WINDOW: Duration = Duration::from_secs(30);
 
+/// A connection that closes in order blocks its local port for a minute. A host can afford one
+/// replaced connection in this time.
+const PACE: Duration = Duration::from_millis(100);
+/// The churn is *heavy* while the replacements are further ahead of the [`PACE`] than this.
+const HEAVY_LEAD: Duration = Duration::from_secs(10);
+/// A greater lead is forgotten, so that heavy churn ends soon after its load.
+const MAX_LEAD: Duration = Duration::from_secs(15);
+
+/// What the user has to be told, once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Advice {
+    PoolTooSmall,
+    HeavyChurn,
+}
+
 /// Counts the new connections that a larger pool would have saved.
 #[derive(Default)]
 pub(super) struct Churn {
@@ -14,7 +29,9 @@ pub(super) struct Churn {
     window_ends: Option<Instant>,
     closed: u32,
     replaced: u32,
-    is_reported: bool,
+    /// When the replacements so far would have ended at the [`PACE`].
+    paced_until: Option<Instant>,
+    told: Option<Advice>,
 }
 
 impl Churn {
@@ -28,16 +45,32 @@ impl Churn {
         self.closed += 1;
     }
 
-    /// Notes a new connection. The pool is too small if `TOO_MANY` new connections within `WINDOW`
-    /// only replace ones that it closed because it was full. Returns `true` the first time that
-    /// this happens, so that the user is told once.
-    pub(super) fn note_opened(&mut self, now: Instant) -> bool {
-        if self.is_reported || !self.is_counting(now) || self.replaced == self.closed {
-            return false;
+    /// Notes a new connection. It counts if it only replaces one that the full pool has closed.
+    pub(super) fn note_opened(&mut self, now: Instant) -> Option<Advice> {
+        if !self.is_counting(now) || self.replaced == self.closed {
+            return None;
         }
         self.replaced += 1;
-        self.is_reported = self.replaced == TOO_MANY;
-        self.is_reported
+        self.paced_until = Some(now + (self.lead(now) + PACE).min(MAX_LEAD));
+        let advice = if self.is_heavy(now) {
+            Some(Advice::HeavyChurn)
+        } else {
+            (self.replaced >= TOO_MANY).then_some(Advice::PoolTooSmall)
+        };
+        if advice <= self.told {
+            return None;
+        }
+        self.told = advice;
+        advice
+    }
+
+    /// Whether so many connections are replaced that the host's local ports may run short.
+    pub(super) fn is_heavy(&self, now: Instant) -> bool {
+        self.lead(now) > HEAVY_LEAD
+    }
+
+    fn lead(&self, now: Instant) -> Duration {
+        self.paced_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
     }
 
     fn is_counting(&self, now: Instant) -> bool {
@@ -54,7 +87,8 @@ mod tests {
     fn reports(closed: u32, pause: Duration) -> usize {
         let (mut churn, mut now, mut reports) = (Churn::default(), Instant::now(), 0);
         for _ in 0..10 {
-            reports += (0..100).filter(|_| churn.note_opened(now)).count();
+            reports +=
+                (0..100).filter(|_| churn.note_opened(now) == Some(Advice::PoolTooSmall)).count();
             for _ in 0..closed {
                 churn.note_closed(now);
             }
@@ -68,5 +102,24 @@ mod tests {
         assert_eq!(reports(100, WINDOW / 3), 1);
         assert_eq!(reports(100, WINDOW), 0);
         assert_eq!(reports(1, Duration::ZERO), 0);
+    }
+
+    #[test]
+    fn churn_is_heavy_only_above_ten_a_second_and_only_while_it_lasts() {
+        let mut churn = Churn::default();
+        let mut now = Instant::now();
+        let mut after_a_minute_at = |rate: u32| {
+            let mut warnings = 0;
+            for _ in 0..60 * rate {
+                now += Duration::from_secs(1) / rate;
+                churn.note_closed(now);
+                warnings += u32::from(churn.note_opened(now) == Some(Advice::HeavyChurn));
+            }
+            (churn.is_heavy(now), warnings)
+        };
+        assert_eq!(after_a_minute_at(10), (false, 0));
+        assert_eq!(after_a_minute_at(13), (true, 1));
+        assert_eq!(after_a_minute_at(800), (true, 0));
+        assert_eq!(after_a_minute_at(8), (false, 0));
     }
 }

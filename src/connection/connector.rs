@@ -28,7 +28,7 @@ const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(500);
 /// When a server refuses to renew a reservation, the client may check whether the URL leads to a
 /// new master. The time limit of that check is the session timeout divided by this. If a packet is
 /// lost, that leaves time for another check, and for the holder's return.
-const PATIENCE_PART: u32 = 4;
+const MASTER_CHECK_PART: u32 = 4;
 
 /// Which connection carries the commands, and how much time they have.
 #[derive(Clone, Copy)]
@@ -164,7 +164,7 @@ impl Connector {
     /// may start another check.
     fn check_master(&self, session: Duration) {
         let own = self.clone();
-        let patience = (session / PATIENCE_PART).min(self.connect_timeout);
+        let patience = (session / MASTER_CHECK_PART).min(self.connect_timeout);
         let started = spawn("portalock-check", move || {
             let id = own.run(None, Via::Background { patience, login: None }, &ask_master_id);
             lock(&own.master_check).end(id.ok().flatten(), Instant::now());

@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// The time limit for one try. It doubles after each failure, up to the second value, for servers
 /// that are far away.
-const PATIENCE: Backoff = Backoff::from_millis(250, 2_000);
+const REMOVAL_WAIT: Backoff = Backoff::from_millis(250, 2_000);
 
 /// How many entries one connection removes.
 const AT_ONCE: usize = 256;
@@ -92,7 +92,7 @@ impl Orphans {
             RemovalQueue {
                 slots: self.slots_beside(&removal),
                 waiting: Vec::new(),
-                patience: PATIENCE,
+                patience: REMOVAL_WAIT,
             }
         });
         queue.waiting.push(removal);

@@ -16,7 +16,7 @@ use crate::runtime::spawn;
 
 /// How long a witness may take to log in, and how long it then stays open. An operator looks for it
 /// about once a second.
-const PATIENCE: Duration = Duration::from_secs(2);
+const OPERATOR_WAIT: Duration = Duration::from_secs(2);
 /// A witness stays open for this many round trips longer. A distant operator needs them to list the
 /// connections and end it.
 const OPERATOR_ROUND_TRIPS: u32 = 4;
@@ -46,7 +46,7 @@ impl Pool {
 
     fn serve_eviction(&self, names: &Names, eviction: &Eviction, is_open: Arc<()>) -> Result<()> {
         let name = eviction::witness_name(names, eviction.connection);
-        let via = Via::Background { patience: PATIENCE, login: None };
+        let via = Via::Background { patience: OPERATOR_WAIT, login: None };
         if !self.connector.run(names.slot(), via, &|bystander| is_killed(bystander, &name))? {
             return Ok(());
         }
@@ -73,12 +73,12 @@ impl Pool {
 /// if `bystander` still works afterwards: a restart of the server or of a proxy ends both.
 fn is_killed(bystander: &mut BlockingConnection, name: &str) -> Result<bool> {
     bystander.round_trip()?;
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + OPERATOR_WAIT;
     if !is_ended(BlockingConnection::open(bystander.server(), bystander.address(), until)?, name)? {
         return Ok(false);
     }
     std::thread::sleep(AFTERMATH);
-    bystander.set_deadline(Instant::now() + PATIENCE);
+    bystander.set_deadline(Instant::now() + OPERATOR_WAIT);
     Ok(bystander.round_trip().is_ok())
 }
 
@@ -89,13 +89,13 @@ fn is_ended(mut blocking: BlockingConnection, name: &str) -> Result<bool> {
     // Wait for one reply first. A server that is full or refuses the login closes the connection
     // too, and that is no eviction.
     let round_trip = blocking.round_trip()?;
-    blocking.set_deadline(Instant::now() + PATIENCE + round_trip * OPERATOR_ROUND_TRIPS);
+    blocking.set_deadline(Instant::now() + OPERATOR_WAIT + round_trip * OPERATOR_ROUND_TRIPS);
     let mut commands = Commands::default();
     commands.set_name(name.into());
     blocking.send(commands);
     while !blocking.is_over() {
         match blocking.round_trip() {
-            Ok(_) => std::thread::sleep(PATIENCE / 100),
+            Ok(_) => std::thread::sleep(OPERATOR_WAIT / 100),
             Err(error) if error.status() == Status::Disconnected => return Ok(true),
             Err(_) if blocking.is_over() => break,
             Err(error) => return Err(error),

@@ -225,7 +225,7 @@ fn mode(seen: &ServerInfo) -> Finding {
         Some("cluster") if seen.is_only_node => Finding::warning(
             "mode",
             "cluster",
-            "locks are safe only as long as all clients use this one node",
+            "locks are safe only as long as all clients use this one node, and this kind of URL",
             "use a redis-cluster:// URL in all clients",
         ),
         Some("cluster") => Finding::danger(

@@ -27,7 +27,7 @@ pub(super) fn examine(
     let silence = silence.unwrap_or_default();
     let patience =
         if silence.remarks().next().is_some() { half().min(AFTER_SILENCE) } else { half() };
-    let view = client.view(name, None, patience).ok();
+    let view = client.view_quietly(name, patience).ok();
     if view.is_some() {
         limit.note_answer(Instant::now());
     }

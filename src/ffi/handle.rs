@@ -72,7 +72,7 @@ pub(super) fn make<O: Opaque>(value: O::Inner) -> *mut O {
 
 /// Returns a freed slot that may be used again, if there is one.
 fn reusable_slot<O: Opaque>() -> Option<&'static Slot<O>> {
-    let (freed, _) = O::freed().get_or_make(|_| true, || Ok(Mutex::default())).ok()?;
+    let (freed, _) = O::freed().get_or_make(|| Ok(Mutex::default())).ok()?;
     let mut freed = lock(freed);
     if freed.len() > QUARANTINE { freed.pop_front() } else { None }
 }
@@ -154,7 +154,7 @@ pub(super) fn take<O: Opaque>(handle: *mut O) -> Option<Arc<O::Inner>> {
         return None;
     }
     let value = slot.inner.write().unwrap_or_else(PoisonError::into_inner).take()?;
-    if let Ok((freed, _)) = O::freed().get_or_make(|_| true, || Ok(Mutex::default())) {
+    if let Ok((freed, _)) = O::freed().get_or_make(|| Ok(Mutex::default())) {
         lock(freed).push_back(slot);
     }
     Some(value)

@@ -145,6 +145,7 @@ fn mode_number(mode: Option<Mode>) -> pl_mode {
 
 /// Asks who holds a lock and who waits for it. Changes nothing. Blocks. It uses a connection of its own, which the
 /// client keeps for the next question, up to `pool_size` of them. For a semaphore, use `pl_probe_permits`.
+/// Of the waiters on one shared connection, those behind the first are left out.
 ///
 /// @param client      the client
 /// @param channel     the name of the lock

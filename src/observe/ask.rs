@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::answers::Answers;
 use super::conversation::Conversation;
+use super::gaps::Gap;
 use super::ping::{Heard, Pings, Reach};
 use crate::api::Client;
 use crate::base::error::Result;
@@ -27,6 +28,10 @@ const UNANSWERED: usize = 1_000;
 pub(crate) struct Observer<'a> {
     pub(super) server: &'a mut dyn Conversation,
     pub(super) pings: Pings,
+    /// Whether to warn of a [`Gap`].
+    is_view: bool,
+    /// Whether the server has denied this user the entries of a lock.
+    pub(super) lacks_entries: bool,
 }
 
 impl Client {
@@ -63,7 +68,7 @@ impl Client {
 impl<'a> Observer<'a> {
     /// `id` has to be unique, because the names of the response channels are made from it.
     pub(super) fn new(server: &'a mut dyn Conversation, id: u128) -> Self {
-        Self { server, pings: Pings::new(id) }
+        Self { server, pings: Pings::new(id), is_view: false, lacks_entries: false }
     }
 
     /// Makes an observer for one name. Its questions fail at a server that may not grant that lock,
@@ -71,6 +76,18 @@ impl<'a> Observer<'a> {
     pub(crate) fn of(server: &'a mut dyn Conversation, names: &Names, id: u128) -> Self {
         server.observe(names);
         Self::new(server, id)
+    }
+
+    /// Says that a program has asked for the answers, and has to be warned of gaps in them.
+    pub(super) fn warn_of_gaps(&mut self) -> &mut Self {
+        self.is_view = true;
+        self
+    }
+
+    pub(super) fn note_gap(&self, gap: Gap) {
+        if self.is_view {
+            gap.warn();
+        }
     }
 
     pub(super) fn now(&self) -> Instant {
@@ -129,8 +146,7 @@ impl<'a> Observer<'a> {
 
     /// Waits for the reply to `count_as_question`. `None` if the server refuses it.
     pub(super) fn count(&mut self) -> Result<Option<u64>> {
-        let mut counts = self.reply()?.pairs().into_iter();
-        Ok(counts.find_map(|(_, count)| count.text()?.parse().ok()))
+        Ok(count_in(self.any_reply()?))
     }
 
     /// Tries `CLIENT KILL` with an id that no connection has.
@@ -139,7 +155,16 @@ impl<'a> Observer<'a> {
         accepted(self.reply()?, rule::KILL).map(drop)
     }
 
+    /// Waits for the reply to [`ask`](Self::ask). Fails if the server is busy or loads its data, so
+    /// that no caller takes that for an empty answer.
     pub(super) fn reply(&mut self) -> Result<Reply> {
+        match self.any_reply()? {
+            Reply::Refused(refusal) if refusal.reason.is_not_ready() => Err(refusal.error("")),
+            reply => Ok(reply),
+        }
+    }
+
+    fn any_reply(&mut self) -> Result<Reply> {
         self.answer(|answer| if let Answer::Reply(reply) = answer { Some(reply) } else { None })
     }
 
@@ -161,7 +186,17 @@ impl<'a> Observer<'a> {
 
     /// Waits for the next frame until this time, or until the deadline.
     pub(super) fn next_until(&mut self, until: Instant) -> Result<Option<Heard>> {
-        let Some(frame) = self.server.next_until(until)? else { return Ok(None) };
+        let Some(mut frame) = self.server.next_until(until)? else { return Ok(None) };
+        if let Frame::Answer(Answer::EntriesDenied(lacks)) = frame {
+            if let Some(names) = self.pings.awaited_lock() {
+                self.note_gap(Gap::Entries(names.clone(), lacks));
+            }
+            self.lacks_entries = true;
+            frame = Frame::Answer(Answer::Entries(Ok(Vec::new())));
+        }
+        if self.server.may_have_other_masters() {
+            self.note_gap(Gap::OtherMasters);
+        }
         let (now, unix_time) = (self.now(), self.server.unix_time());
         Ok(Some(self.with_pings(|pings| pings.read(frame, now, unix_time))))
     }
@@ -253,6 +288,11 @@ impl<'a> Observer<'a> {
         }
         Ok(all)
     }
+}
+
+/// The number in a reply to `count_as_question`.
+pub(super) fn count_in(reply: Reply) -> Option<u64> {
+    reply.pairs().into_iter().find_map(|(_, count)| count.text()?.parse().ok())
 }
 
 /// Fails if the reply is a refusal. `rule` is the ACL rule that allows the command.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::ask::{Observer, accepted};
+use super::gaps::Gap;
 use crate::base::error::{Result, Status};
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{HolderId, Mode, Names, client_list};
@@ -158,12 +159,13 @@ fn page(observer: &mut Observer, scan: &[&str; 8]) -> Result<Option<(String, Vec
     observer.ask(scan);
     let reply = observer.reply()?;
     if reply.reason() != Some(Reason::Syntax) {
-        return read_page(reply);
+        return Ok(read_page(observer, reply));
     }
     // Redis 5 cannot select keys by their type.
     let [untyped @ .., _, kind] = scan;
     observer.ask(untyped);
-    let Some((next, found)) = read_page(observer.reply()?)? else { return Ok(None) };
+    let reply = observer.reply()?;
+    let Some((next, found)) = read_page(observer, reply) else { return Ok(None) };
     for key in &found {
         observer.ask(&["TYPE", key]);
     }
@@ -176,12 +178,12 @@ fn page(observer: &mut Observer, scan: &[&str; 8]) -> Result<Option<(String, Vec
     Ok(Some((next, keys)))
 }
 
-fn read_page(reply: Reply) -> Result<Option<(String, Vec<String>)>> {
-    if reply.reason().is_some_and(|reason| reason != Reason::Loading) {
-        return Ok(None);
+fn read_page(observer: &Observer, reply: Reply) -> Option<(String, Vec<String>)> {
+    if reply.reason().is_some() {
+        observer.note_gap(Gap::KeySearch);
     }
-    let page = accepted(reply, "+scan")?.pairs().pop();
-    Ok(page.and_then(|(next, keys)| Some((next.text()?, texts(keys)))))
+    let (next, keys) = reply.pairs().pop()?;
+    Some((next.text()?, texts(keys)))
 }
 
 /// The texts in a reply that is a list.

@@ -21,6 +21,10 @@ pub(crate) trait Conversation {
     fn send(&mut self, commands: Commands);
     fn next_until(&mut self, until: Instant) -> Result<Option<Frame>>;
     fn silence(&self) -> Error;
+    /// Whether a plain URL has led to a cluster node that does not tell this user of other masters.
+    fn may_have_other_masters(&self) -> bool {
+        false
+    }
 }
 
 impl Conversation for BlockingConnection<'_> {
@@ -58,5 +62,9 @@ impl Conversation for BlockingConnection<'_> {
 
     fn silence(&self) -> Error {
         BlockingConnection::silence(self)
+    }
+
+    fn may_have_other_masters(&self) -> bool {
+        self.server().access.cluster_node.is_unverified()
     }
 }

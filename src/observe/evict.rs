@@ -44,6 +44,7 @@ impl Client {
     pub fn evict(&self, name: &str, timeout: Duration) -> Result<Evicted> {
         let (names, timeout) = (self.names_of(name)?, timeout.min(MAX_SPAN));
         let evicted = self.observe_once(&names, timeout, |observer| {
+            observer.warn_of_gaps();
             // A user without the right has to get the error before any holder is disturbed.
             observer.check_right_to_kill()?;
             let plan = self.plan_eviction(observer, &names)?;

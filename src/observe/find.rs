@@ -3,10 +3,12 @@
 //! have, so callers that know the shape skip this search.
 
 use super::ask::{Observer, if_allowed};
+use super::gaps::Gap;
 use super::pause::PauseKeys;
 use crate::base::error::Result;
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{Mode, Names};
+use crate::redis::resp::Reason;
 
 /// What a search has found.
 pub(super) struct Found {
@@ -121,7 +123,7 @@ impl Observer<'_> {
         let all: Vec<_> = keys.iter().map(|(_, key)| key.clone()).collect();
         self.send(plain, |commands| commands.ask_existing(&all));
         self.ask(&["HGETALL", &keys[0].1]);
-        match (self.existing()?, self.has_holder()?) {
+        match (self.existing()?, self.has_holder(plain)?) {
             (Some(0), _) | (_, None) => return Ok(Vec::new()),
             (Some(_), _) => {}
             // The user may not run `EXISTS`, so each possible key needs its own `HGETALL`, even for
@@ -135,7 +137,7 @@ impl Observer<'_> {
         }
         let mut found = Vec::new();
         for (role, _) in keys {
-            if self.has_holder()? == Some(true) {
+            if self.has_holder(plain)? == Some(true) {
                 found.push(role);
             }
         }
@@ -144,7 +146,11 @@ impl Observer<'_> {
 
     /// Reads the reply to `HGETALL`, and returns whether it has a reservation or a period. `None`
     /// if the user may not ask.
-    fn has_holder(&mut self) -> Result<Option<bool>> {
-        Ok(if_allowed(self.reply()?)?.map(|list| list.entries().any(|entry| !entry.is_pause())))
+    fn has_holder(&mut self, plain: &Names) -> Result<Option<bool>> {
+        let reply = self.reply()?;
+        if let Some(Reason::Forbidden(lacks)) = reply.reason() {
+            self.note_gap(Gap::Entries(plain.clone(), lacks));
+        }
+        Ok(if_allowed(reply)?.map(|list| list.entries().any(|entry| !entry.is_pause())))
     }
 }

@@ -63,6 +63,8 @@ impl Client {
     /// Changes nothing. The client keeps the connection for the next question, and up to
     /// `pool_size` of them after concurrent calls.
     ///
+    /// Of the waiters on one shared connection, those behind the first are left out.
+    ///
     /// # Errors
     /// * `Unclear`: some members do not answer within `timeout`, so the lock may be held.
     /// * `Server`: no holder answers, and the server cannot show periods and reservations now, as
@@ -77,10 +79,13 @@ impl Client {
     /// # Errors
     /// As [`holders`](Self::holders).
     pub fn members(&self, name: &str, timeout: Duration) -> Result<Vec<Member>> {
-        self.members_of(name, Shape::Lock, timeout)
+        let plain = self.names_of(name)?;
+        let ask = |observer: &mut Observer| observer.warn_of_gaps().snapshot(&plain, Shape::Lock);
+        self.observe(&plain, timeout, ask)?.complete()
     }
 
-    /// For the command: like [`members`](Self::members), for a name with this shape.
+    /// For a waiting run: like [`members`](Self::members), for a name with this shape, and without
+    /// warnings.
     #[doc(hidden)]
     pub fn members_of(&self, name: &str, shape: Shape, timeout: Duration) -> Result<Vec<Member>> {
         let plain = self.names_of(name)?;
@@ -102,7 +107,13 @@ impl Client {
     #[doc(hidden)]
     pub fn view(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<View> {
         let plain = self.names_of(name)?;
-        self.observe(&plain, timeout, |observer| observer.view(&plain, shape))
+        self.observe(&plain, timeout, |observer| observer.warn_of_gaps().view(&plain, shape))
+    }
+
+    /// For the doctor: like [`view`](Self::view), without warnings.
+    pub(crate) fn view_quietly(&self, name: &str, timeout: Duration) -> Result<View> {
+        let plain = self.names_of(name)?;
+        self.observe(&plain, timeout, |observer| observer.view(&plain, None))
     }
 
     /// Returns who holds the first `places` [places](Self::places) with this name, in the order of

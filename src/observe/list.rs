@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::answers::Answers;
-use super::ask::{AT_ONCE, Observer};
+use super::ask::{AT_ONCE, Observer, accepted, count_in};
 use super::catalog::{Catalog, lock_channels};
+use super::gaps::Gap;
 use super::holders::ASK_AGAIN;
 use super::member::{Holder, Member};
 use super::pause::Pause;
@@ -18,6 +19,7 @@ use crate::base::glob;
 use crate::base::options::{MAX_SPAN, check_length};
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names, State};
+use crate::redis::resp::rule;
 
 /// How long members have to answer the second and last ping.
 const LAST_CHANCE: Duration = Duration::from_secs(1);
@@ -120,17 +122,14 @@ impl InnerLocks {
         )
     }
 
-    /// Whether the semaphore has holders, as their shared size lock shows, although all slots that
-    /// were listed are free. Then other slots were taken since the channels were listed, and all
-    /// slots have to be asked.
+    /// Whether the semaphore has holders, as their shared size lock shows, and they may have taken
+    /// other slots since the channels were listed. A listed slot that is free shows that. All slots
+    /// have to be asked then.
     fn has_moved(&self, asked: &BTreeMap<String, AskedLock>) -> bool {
         let of = |channel| asked.get(channel).map(|lock| &lock.answers);
+        let is_free = |slot: &Answers| slot.first_holder().is_none() && slot.silent() == 0;
         self.sizes.iter().filter_map(|(_, size)| of(size)).any(|size| size.channel.asked > 0)
-            && self
-                .slots
-                .values()
-                .filter_map(of)
-                .all(|slot| slot.first_holder().is_none() && slot.silent() == 0)
+            && (self.slots.is_empty() || self.slots.values().filter_map(of).any(is_free))
     }
 
     fn channels(&self, shape: Shape) -> impl Iterator<Item = &String> {
@@ -195,23 +194,31 @@ impl Client {
         let timeout = timeout.min(MAX_SPAN);
         let list = |observer: &mut Observer| self.list_at(observer, pattern, timeout, with_pauses);
         let mut all = Listing::default();
+        let mut denied = None;
         for master in self.masters()? {
-            let of_master = self.observe_all(&master, timeout, list)?;
+            let (of_master, denied_there) = self.observe_all(&master, timeout, list)?;
             all.locks.extend(of_master.locks);
             all.pauses.extend(of_master.pauses);
             all.is_truncated |= of_master.is_truncated;
+            denied = denied.or(denied_there);
+        }
+        // Other applications may share the server, and a user who sees some locks expects no more.
+        if let Some(names) = denied.filter(|_| pattern != "*" || all.locks.is_empty()) {
+            Gap::Channels(names).warn();
         }
         all.locks.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(all)
     }
 
+    /// Returns the locks of one master, and one that is left out because its channels are denied.
     fn list_at(
         &self,
         observer: &mut Observer,
         pattern: &str,
         timeout: Duration,
         with_pauses: bool,
-    ) -> Result<Listing> {
+    ) -> Result<(Listing, Option<Names>)> {
+        observer.warn_of_gaps();
         let prefix = self.pool.prefix();
         let fits = |channel: &str| {
             glob::matches(pattern.as_bytes(), self.pool.name_in(channel).as_bytes())
@@ -242,7 +249,7 @@ impl Client {
             }
         }
         let mut asked = observer.ask_all(&wanted, timeout, with_pauses)?;
-        wanted.clear();
+        let denied = wanted.drain(..).find(|names| !asked.contains_key(names.channel()));
         for (plain, inner) in wholes.iter_mut().filter(|(plain, _)| fits(plain)) {
             if inner.has_moved(&asked) {
                 let (names, shape) =
@@ -253,7 +260,7 @@ impl Client {
             }
         }
         asked.extend(observer.ask_all(&wanted, timeout, with_pauses)?);
-        Ok(Listing { is_truncated, ..self.join(&asked, &wholes, fits)? })
+        Ok((Listing { is_truncated, ..self.join(&asked, &wholes, fits)? }, denied))
     }
 
     /// Combines the answers into one item for each ordinary lock and each semaphore whose channel
@@ -364,9 +371,11 @@ impl Observer<'_> {
         let mut allowed = Vec::new();
         for names in locks {
             let is_allowed = self.is_allowed()?;
-            let in_line = self.count()?.unwrap_or(0);
+            let line = self.reply()?;
             let pause = if with_pauses { Pause::of(self.pause_left()?) } else { None };
             if is_allowed {
+                let rule = rule::in_topology(rule::COUNT, names.slot().is_some());
+                let in_line = count_in(accepted(line, rule)?).unwrap_or(0);
                 allowed.push((names, AskedLock { answers: Answers::default(), in_line, pause }));
             }
         }

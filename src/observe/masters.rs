@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::ask::Observer;
+use super::gaps::Gap;
 use crate::api::Client;
 use crate::base::error::Result;
 use crate::base::random::unique_id;
@@ -50,8 +51,14 @@ impl Client {
             |connection: &mut BlockingConnection| ask(&mut Observer::new(connection, unique_id()));
         let Some(node) = &master.0 else {
             return self.query(timeout, |connection| {
+                let reported = connection.reported_role()?;
                 // A replica would show no locks at all.
-                connection.refuse_replica()?;
+                reported.refuse_replica()?;
+                // With `cluster_node`, the user says that all clients use this URL.
+                if reported.is_cluster_node && !connection.server().access.cluster_node.is_pinned()
+                {
+                    Gap::Cluster.warn();
+                }
                 talk(connection)
             });
         };

@@ -13,6 +13,7 @@ mod conversation;
 mod evict;
 mod eviction;
 mod find;
+mod gaps;
 mod holders;
 mod list;
 mod masters;

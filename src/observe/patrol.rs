@@ -27,7 +27,7 @@ const HEARINGS: u32 = 6;
 /// whose first pong was lost would get the next ping only when its time is over.
 const TICK: Duration = Duration::from_millis(500);
 /// How long a member has to answer the ping of a round, and the last one before its reap.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PONG_WAIT: Duration = Duration::from_secs(1);
 /// How many pings of a round await their answers. With more, the pongs of a holder with many locks
 /// and a narrow link would delay its health checks until it gives its locks up.
 const OPEN_PINGS: usize = 64;
@@ -120,7 +120,7 @@ impl<'a, 'b> Patrol<'a, 'b> {
         let unblocked = locks.iter().filter(|names| !self.blocked.contains_key(names.channel()));
         let pings = Vec::from_iter(unblocked.map(|names| (names, Reach::Channel)));
         self.allow_step();
-        let all = self.observer.ping_by(OPEN_PINGS, &pings, PATIENCE)?;
+        let all = self.observer.ping_by(OPEN_PINGS, &pings, PONG_WAIT)?;
         let all = pings.iter().map(|(names, _)| *names).zip(all);
         let (open, answers): (Vec<_>, Vec<_>) = all.filter(|(_, one)| !one.is_complete()).unzip();
         if open.is_empty() {
@@ -324,7 +324,7 @@ impl<'a, 'b> Patrol<'a, 'b> {
         }
         // The members' time begins only when a server that has stalled goes on.
         self.listen(Duration::ZERO)?;
-        self.listen(PATIENCE)?;
+        self.listen(PONG_WAIT)?;
         let connections = self.observer.connections(&Vec::from_iter(&locks))?;
         self.drop_suspects(|_| false);
         // A time in which messages were lost must not count as a member's silence.

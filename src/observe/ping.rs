@@ -234,6 +234,11 @@ impl Pings {
         Heard::Ping(number)
     }
 
+    /// The lock of the open ping to which the server's next reply belongs.
+    pub(super) fn awaited_lock(&self) -> Option<&Names> {
+        Some(&self.open.get(self.owed_lists.front()?)?.names)
+    }
+
     /// Whether the server owes replies to a ping.
     pub(super) fn awaits_server(&self) -> bool {
         !self.owed_lists.is_empty()

@@ -13,7 +13,7 @@ use crate::base::random::unique_id;
 use crate::protocol::client_list::{self, ClientList};
 use crate::protocol::shape::{Shape, slots_under};
 use crate::protocol::{Names, SharedConnectionId, Suspect};
-use crate::redis::resp::{Answer, rule};
+use crate::redis::resp::{Answer, Refusal, rule};
 
 /// The most connections that a message names as possible owners of unknown subscriptions to a lock
 /// channel.
@@ -260,6 +260,10 @@ impl Observer<'_> {
 }
 
 pub(super) fn denied(what: &str, words: &str, rule: &str) -> Error {
+    let refusal = Refusal::new(words);
+    if refusal.reason.is_not_ready() {
+        return refusal.error("");
+    }
     let text = format!("the server does not let this user {what}: {words}");
     Error::new(Status::Denied, text).lacking(rule)
 }

@@ -9,7 +9,7 @@ use crate::redis::server::{BlockingConnection, NodeTimeout, Server};
 use crate::redis::transport::Location;
 
 /// How long connecting to one node, and its answers, may take.
-pub(super) const PATIENCE: Duration = Duration::from_millis(500);
+pub(super) const NODE_WAIT: Duration = Duration::from_millis(500);
 
 /// The default of `cluster-node-timeout` in Redis. The client assumes it if a node does not report
 /// its own setting.
@@ -25,7 +25,7 @@ pub(super) struct ClusterReport {
 /// Asks a node which master serves which slots. Fails unless the node reports that the cluster is
 /// up.
 pub(super) fn ask_slots(node: &Server) -> Result<Vec<SlotRange>> {
-    BlockingConnection::connect_and_run(node, PATIENCE, |mut connection| {
+    BlockingConnection::connect_and_run(node, NODE_WAIT, |mut connection| {
         let told = ask_report(&mut connection)?;
         if !told.is_up {
             let text = format!("{node} reports that the cluster is down, or a part of it");
@@ -36,7 +36,7 @@ pub(super) fn ask_slots(node: &Server) -> Result<Vec<SlotRange>> {
 }
 
 pub(super) fn ask_node_timeout(node: &Server) -> Result<Duration> {
-    let reply = BlockingConnection::connect_and_run(node, PATIENCE, |mut connection| {
+    let reply = BlockingConnection::connect_and_run(node, NODE_WAIT, |mut connection| {
         let mut commands = Commands::default();
         commands.question(&NodeTimeout::QUESTION);
         connection.send(commands);

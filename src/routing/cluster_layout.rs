@@ -1,6 +1,6 @@
 //! The layout of a whole cluster, for `portalock doctor`.
 
-use super::cluster::{ClusterReport, PATIENCE, ask_report, is_host};
+use super::cluster::{ClusterReport, NODE_WAIT, ask_report, is_host};
 use super::router::{SLOTS, SlotRange};
 use super::target::Target;
 use crate::base::cancellation::Cancellation;
@@ -62,7 +62,7 @@ impl Target {
                 connection.set_cancellation(cancellation);
                 Ok((ask_report(&mut connection)?, list(&mut connection)?))
             };
-            match BlockingConnection::connect_and_run(&server, PATIENCE, ask) {
+            match BlockingConnection::connect_and_run(&server, NODE_WAIT, ask) {
                 Ok((told, listed)) => {
                     let layout = self.lay_out(told, listed, &server);
                     if layout.is_up {

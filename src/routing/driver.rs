@@ -62,7 +62,7 @@ impl Target {
         listener: Weak<dyn SentinelListener>,
     ) -> Result<()> {
         let Some(sentinels) = self.sentinels() else { return Ok(()) };
-        sentinels.listener.get_or_init(|| Box::new(listener));
+        sentinels.listener.get_or_init(|| listener.clone());
         self.try_drive(|router, now| _ = router.sentinels().map(|sentinels| sentinels.watch(now)))
     }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::login_file::{first_line, first_password, rereadable, unusable};
-use super::sentinels::{PATIENCE, Sentinels};
+use super::sentinels::{SENTINEL_WAIT, Sentinels};
 use super::target::Target;
 use crate::base::error::Result;
 use crate::base::options::ClientOptions;
@@ -55,7 +55,7 @@ fn login_with(sentinel: &Server, password: &str) -> Login {
 fn try_login(mut sentinel: Server, login: Login) -> Result<()> {
     sentinel.access.login = Arc::new(login.into());
     // A distant sentinel with TLS needs several round trips.
-    BlockingConnection::connect_and_run(&sentinel, PATIENCE * 4, |mut connection| {
+    BlockingConnection::connect_and_run(&sentinel, SENTINEL_WAIT * 4, |mut connection| {
         connection.round_trip().map(drop)
     })
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::master_report;
 use super::router::{MasterReport, Poller, SPACING, SentinelReply};
-use super::sentinels::{PATIENCE, Sentinels};
+use super::sentinels::{SENTINEL_WAIT, Sentinels};
 use crate::base::error::{Result, Status};
 use crate::base::mutex::lock;
 use crate::redis::server::BlockingConnection;
@@ -63,7 +63,7 @@ impl<'a> SentinelPoller<'a> {
         };
         let outcome = match self.connection.take().filter(is_usable) {
             Some(mut open) => {
-                open.blocking.set_deadline(Instant::now() + PATIENCE);
+                open.blocking.set_deadline(Instant::now() + SENTINEL_WAIT);
                 self.ask_on(open).map_err(|_| SentinelReply::Interrupted)
             }
             None => self.connect_and_ask(index).map_err(SentinelReply::Failed),
@@ -83,14 +83,14 @@ impl<'a> SentinelPoller<'a> {
     ) -> Result<(SentinelConnection<'a>, Option<MasterReport>)> {
         let outcome = BlockingConnection::connect_and_run(
             &self.sentinels.sentinels()[index],
-            PATIENCE,
+            SENTINEL_WAIT,
             |mut blocking| {
                 lock(&self.sentinels.sockets)
                     .insert(self.poller, Arc::downgrade(&blocking.socket()));
                 let mut sentinel_id = String::new();
                 if let Poller::Of(_) = self.poller {
                     sentinel_id = master_report::ask_id(&mut blocking)?;
-                    blocking.set_deadline(Instant::now() + PATIENCE);
+                    blocking.set_deadline(Instant::now() + SENTINEL_WAIT);
                 }
                 self.ask_on(SentinelConnection {
                     index,

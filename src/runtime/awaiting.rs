@@ -19,7 +19,7 @@ impl Awaiting {
     /// Records a wait for `other`. Returns `None` if the wait would deadlock: `other` is this
     /// thread, or waits for it, directly or through others.
     pub(crate) fn begin(other: ThreadId) -> Option<Self> {
-        let (waits, _) = WAITS.get_or_make(|_| true, || Ok(Waits::default())).ok()?;
+        let (waits, _) = WAITS.get_or_make(|| Ok(Waits::default())).ok()?;
         let (own, mut known) = (thread::current().id(), lock(waits));
         if std::iter::successors(Some(&other), |thread| known.get(thread)).any(|it| *it == own) {
             return None;

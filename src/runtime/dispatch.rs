@@ -8,14 +8,14 @@ use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use super::awaiting::Awaiting;
-use super::late_threads::spawn_when_possible;
+use super::retries::spawn_when_possible;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
 use crate::base::oneshot::{self, Oneshot};
 
 /// The limit of [`Dispatched::await_briefly`]. The header states this number.
-const PATIENCE: Duration = Duration::from_millis(100);
+const CALLBACK_WAIT: Duration = Duration::from_millis(100);
 
 struct Job {
     work: Box<dyn FnOnce() + Send>,
@@ -35,27 +35,27 @@ pub(crate) fn await_dispatch() -> Option<Awaiting> {
 
 fn dispatch_thread() -> Option<ThreadId> {
     let none = || Err(Error::new(Status::Internal, "no callback has run"));
-    Some(*THREAD.get_or_make(|_| true, none).ok()?.0)
+    Some(*THREAD.get_or_make(none).ok()?.0)
 }
 
 /// Tells when a job and all jobs before it have ended, and have dropped what they own.
 pub(crate) struct Dispatched(Arc<Oneshot<()>>);
 
 impl Dispatched {
-    /// Waits for the job, but only for `PATIENCE`: a callback may need a mutex that the caller
+    /// Waits for the job, but only for `CALLBACK_WAIT`: a callback may need a mutex that the caller
     /// holds. After a timeout nobody waits until that job has ended, or else a stuck callback
     /// would cost this time again for each lock.
     pub(crate) fn await_briefly(self) {
         static OVERDUE: PerProcess<Mutex<Option<Dispatched>>> = PerProcess::new();
 
-        let Ok((overdue, _)) = OVERDUE.get_or_make(|_| true, || Ok(Mutex::default())) else {
+        let Ok((overdue, _)) = OVERDUE.get_or_make(|| Ok(Mutex::default())) else {
             return;
         };
         let is_behind = lock(overdue).as_ref().is_some_and(|job| job.0.has_sender());
         if is_behind || dispatch_thread() == Some(thread::current().id()) {
             return;
         }
-        if self.0.wait_for(PATIENCE).is_none() {
+        if self.0.wait_for(CALLBACK_WAIT).is_none() {
             *lock(overdue) = Some(self);
         }
     }
@@ -84,7 +84,7 @@ fn jobs() -> Result<&'static Sender<Job>> {
         receiver = Some(jobs);
         Ok(sender)
     };
-    let (sender, is_new) = JOBS.get_or_make(|_| true, make)?;
+    let (sender, is_new) = JOBS.get_or_make(make)?;
     if is_new && let Some(jobs) = receiver {
         spawn_when_possible("portalock-call", move || run(jobs));
     }
@@ -92,7 +92,7 @@ fn jobs() -> Result<&'static Sender<Job>> {
 }
 
 fn run(jobs: Receiver<Job>) {
-    let _ = THREAD.get_or_make(|_| true, || Ok(thread::current().id()));
+    let _ = THREAD.get_or_make(|| Ok(thread::current().id()));
     for job in jobs {
         if catch_unwind(AssertUnwindSafe(job.work)).is_err() {
             log::error!("a callback panicked");

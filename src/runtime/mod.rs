@@ -7,7 +7,8 @@
 
 mod awaiting;
 mod dispatch;
-mod late_threads;
+mod retries;
+mod socket_pairs;
 mod thread;
 mod timers;
 mod uptime;
@@ -16,7 +17,7 @@ mod wakeups;
 
 pub(crate) use awaiting::Awaiting;
 pub(crate) use dispatch::{Dispatched, await_dispatch, dispatch, prepare_dispatch};
-pub(crate) use late_threads::spawn_when_possible;
+pub(crate) use retries::{retry_later, spawn_when_possible};
 pub(crate) use thread::{KeepAlive, Task, Timer, spawn};
 pub use uptime::{AtomicUptime, uptime};
 pub(crate) use waker::Waker;

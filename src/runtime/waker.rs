@@ -1,15 +1,13 @@
 //! Wakes a thread that sleeps on the sockets of its own connection.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use crate::base::mutex::lock;
-use crate::redis::transport::{OwnSocket, Sockets, await_any};
-
-/// The most socket pairs that are kept. Each one has two descriptors.
-const KEPT: usize = 8;
+use super::retries::retry_later;
+use super::socket_pairs::{Pair, SparePairs};
+use crate::redis::transport::{Sockets, await_any};
 
 /// The waker of one thread for one wait.
 pub(crate) struct Waker {
@@ -19,49 +17,9 @@ pub(crate) struct Waker {
     spare: Arc<SparePairs>,
 }
 
-struct Pair {
-    sender: OwnSocket,
-    receiver: OwnSocket,
-}
-
-/// The socket pairs of earlier wakers, kept because a new pair costs eight system calls. `None`
-/// while no pairs are to be kept.
-#[derive(Default)]
-pub(crate) struct SparePairs(Mutex<Option<Vec<Arc<Pair>>>>);
-
-impl SparePairs {
-    /// Switches reuse on: when a waker is dropped, its pair of sockets is kept for a later waker
-    /// instead of being closed.
-    pub(crate) fn open(&self) {
-        lock(&self.0).get_or_insert_default();
-    }
-
-    /// Closes all pairs, and keeps none from now on.
-    pub(crate) fn close(&self) {
-        let pairs = lock(&self.0).take();
-        drop(pairs);
-    }
-
-    fn take(&self) -> Option<Arc<Pair>> {
-        lock(&self.0).as_mut()?.pop()
-    }
-}
-
 impl Drop for Waker {
     fn drop(&mut self) {
-        let mut spare = lock(&self.spare.0);
-        if let Some(pairs) = spare.as_mut().filter(|pairs| pairs.len() < KEPT) {
-            pairs.push(self.pair.clone());
-        }
-    }
-}
-
-impl Pair {
-    fn new() -> io::Result<Arc<Self>> {
-        let (sender, receiver) = OwnSocket::pair()?;
-        sender.set_nonblocking(true)?;
-        receiver.set_nonblocking(true)?;
-        Ok(Arc::new(Self { sender, receiver }))
+        self.spare.put(&self.pair);
     }
 }
 
@@ -90,9 +48,10 @@ impl Waker {
 
     /// Wakes the thread, if it sleeps.
     pub(crate) fn wake(&self) {
-        if self.sleeps.swap(false, Ordering::SeqCst) {
-            // The socket has room, because it has at most one unread byte.
-            let _ = self.pair.sender.send_with_flags(&[1], libc::MSG_NOSIGNAL);
+        if self.sleeps.swap(false, Ordering::SeqCst) && !self.pair.ring() {
+            // A late byte may reach the next user of the pair, whose sleep can end early anyway.
+            let pair = Arc::downgrade(&self.pair);
+            let _ = retry_later(move || pair.upgrade().is_none_or(|pair| pair.ring()));
         }
     }
 }
@@ -100,6 +59,7 @@ impl Waker {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::redis::transport::OwnSocket;
     use std::time::Duration;
 
     #[test]

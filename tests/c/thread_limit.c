@@ -5,7 +5,7 @@
 #include <pthread.h>
 
 static atomic_bool is_full;
-static atomic_int started, refused, grants, losses;
+static atomic_int refusal_ms, started, refused, grants, losses;
 
 /* The library calls this function instead of that of the C library. */
 int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*run)(void *),
@@ -16,6 +16,7 @@ int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*
     memcpy(&real, &symbol, sizeof real);
     if (is_full) {
         refused++;
+        check_sleep(refusal_ms);
         return EAGAIN;
     }
     started++;
@@ -100,6 +101,31 @@ static void first_thread(pl_lock *lock)
     AWAIT(losses == 1);
 }
 
+static void *begin_in_vain(void *lock)
+{
+    bool is_held = false;
+    AWAIT(is_full);
+    ANSWERS(PL_INTERNAL, pl_lock_acquire_begin(lock, PL_MODE_EXCLUSIVE, LONG_MS, &is_held, &error));
+    return NULL;
+}
+
+/* The second acquire comes while the first one tries to start the keep-alive thread. */
+static void first_threads_together(const pl_client *client)
+{
+    pthread_t thread;
+    int events = -1;
+    pl_lock *second = check_lock(client, "second");
+    ANSWERS(PL_OK, pl_client_event_fd(client, &events, &error));
+    CHECK(pthread_create(&thread, NULL, begin_in_vain, check_lock(client, "first")) == 0);
+    refusal_ms = 300;
+    is_full = true;
+    AWAIT(refused > 0);
+    begin_in_vain(second);
+    CHECK(pthread_join(thread, NULL) == 0);
+    is_full = false;
+    ANSWERS(PL_OK, pl_lock_acquire(second, LONG_MS, &error));
+}
+
 int main(int argc, char **argv)
 {
     CHECK(argc == 4);
@@ -111,6 +137,8 @@ int main(int argc, char **argv)
         late_callback(check_lock(client, "job"));
     else if (strcmp(argv[1], "campaign") == 0)
         campaign(client);
+    else if (strcmp(argv[1], "together") == 0)
+        first_threads_together(shared_client(argv[2]));
     else
         first_thread(check_lock(client, "job"));
     return 0;

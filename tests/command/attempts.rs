@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::portalock;
 use crate::process::{LONG, Running};
 use crate::signals::is_stopped;
-use crate::support::features::{Feature, has, without_fallback};
+use crate::support::features::without_fallback;
 use crate::support::locks::lone_lock;
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::settled;
@@ -50,9 +50,9 @@ fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
 
 #[test]
 fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
-    let sockets = if has(Feature::Resp3) { 1 } else { 2 };
     for is_signalled in [false, true] {
         let server = settled();
+        let sockets = server.connections_per_member();
         let (sender, first_connection) = std::sync::mpsc::channel();
         let (mut is_new, mut is_cut) = (true, false);
         let proxy = Proxy::editing(server.port(), move |piece| {
@@ -80,7 +80,7 @@ fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
             run.signal(libc::SIGTERM);
         }
         // With RESP2 the removal waits for the claim's reply, so the proxy sees no `HDEL` to cut at.
-        if !is_signalled || !has(Feature::Resp3) {
+        if !is_signalled || sockets == 2 {
             first_connection.recv().unwrap().shutdown(std::net::Shutdown::Both).unwrap();
         }
         let ended = run.wait();

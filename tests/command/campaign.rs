@@ -85,3 +85,30 @@ fn a_former_leader_waits_for_a_late_password() {
         await_term(&candidate, 2);
     }
 }
+
+/// A guard that is forked while another thread is in a handler would never start the job.
+#[cfg(target_os = "linux")]
+#[test]
+fn only_the_thread_that_forks_runs_signal_handlers_and_the_job_blocks_no_signal() {
+    let server = Server::start();
+    let job = "grep SigBlk /proc/self/status; exec sleep 60";
+    let candidate = portalock(&server).args(&CAMPAIGN[..6]).arg(job).start();
+    let unblocked = "SigBlk:\t0000000000000000\n";
+    candidate.await_out(unblocked);
+    assert!(server.kill_client(&server.member("boss").unwrap()));
+    candidate.await_out(&unblocked.repeat(2));
+    let pid = candidate.pid().to_string();
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+    let others = threads.filter(|thread| thread.file_name() != *pid);
+    let statuses =
+        Vec::from_iter(others.flat_map(|it| std::fs::read_to_string(it.path().join("status"))));
+    assert!(statuses.iter().any(|status| status.contains("stderr")));
+    // A thread that is ending shows no signals at all.
+    for status in statuses.iter().filter(|status| !status.contains("Threads:\t0")) {
+        let blocked = status.lines().find_map(|line| line.strip_prefix("SigBlk:\t")).unwrap();
+        let blocked = u64::from_str_radix(blocked, 16).unwrap();
+        for signal in [libc::SIGCHLD, libc::SIGTERM, libc::SIGCONT, libc::SIGTTIN] {
+            assert_eq!((blocked >> (signal - 1)) & 1, 1, "signal {signal}: {status}");
+        }
+    }
+}

@@ -3,7 +3,7 @@
 use crate::portalock;
 use crate::process::{LONG, Running, await_end};
 use crate::signals::is_stopped;
-use crate::support::{Server, signal, wait_until};
+use crate::support::{Server, signal, stop, wait_until};
 use crate::terminal::shell;
 
 /// Waits until the process in its first argument is gone. Then prints its own id, and reports
@@ -105,6 +105,33 @@ fn a_signal_reaches_the_daemon_although_portalock_has_yet_to_learn_of_the_end_of
     run.signal(libc::SIGHUP);
     run.signal(libc::SIGCONT);
     run.await_out("reloads");
+}
+
+#[test]
+fn a_sigterm_just_after_an_upgrade_reaches_only_the_successor() {
+    const SUCCESSOR: &str = "sleep 60 & \
+        trap 'sleep 0.2; kill -KILL $!; wait $!; echo worker $?; exit' TERM; echo $1 $2; wait";
+    for is_guard_late in [false, true] {
+        let server = Server::start();
+        let command = "trap 'exit 3' USR1; sh -c \"$0\" - $$ $PPID & wait";
+        let run = portalock(&server)
+            .args(&["run", "--hold-for-job", "--signal-command-only", "--session-timeout=1m", "x"])
+            .args(&["sh", "-c", command, SUCCESSOR])
+            .start();
+        run.await_out("\n");
+        let ids = Vec::from_iter(run.out().split_whitespace().map(|id| id.parse().unwrap()));
+        let [command, guard] = ids[..] else { panic!("{ids:?}") };
+        stop(run.pid());
+        if is_guard_late {
+            stop(guard);
+        }
+        signal(command, libc::SIGUSR1);
+        await_end(command);
+        run.signal(libc::SIGTERM);
+        run.signal(libc::SIGCONT);
+        let ended = run.wait();
+        assert!(ended.code() == 3 && ended.out.ends_with("worker 137\n"), "{ended:?}");
+    }
 }
 
 #[test]

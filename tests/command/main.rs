@@ -32,6 +32,7 @@ mod hold_for_job;
 #[cfg(target_os = "linux")]
 mod killed;
 mod lasting_faults;
+mod log;
 mod look;
 mod loss;
 mod macos;

@@ -248,3 +248,14 @@ fn spaces_at_the_end_of_a_password_file_count_and_are_named_after_a_refusal() {
     set.arg(&["SET", "requirepass", &spaced]).exec(admin.as_mut().unwrap()).unwrap();
     assert_eq!(run(&spaced).code(), 0);
 }
+
+#[test]
+fn no_error_shows_a_key_that_was_given_in_place_of_its_file() {
+    let body = "MC4CAQAwBQYDK2VwBCIEIHNvbWUgYnl0ZXMgdGhhdCBhcmUgbm8ga2V5IGF0IGFs";
+    let pem = format!("-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----");
+    for key in [pem.as_str(), body] {
+        let words = ["run", "--tls-cert", key, "--tls-key", key, "x", "true"];
+        let ended = with_url("rediss://127.0.0.1:1").args(&words).run();
+        assert!(!ended.err.is_empty() && !ended.err.contains(body), "{ended:?}");
+    }
+}

@@ -1,6 +1,9 @@
 //! All verbs agree on who holds a name: for each kind of lock, in each state. What `reap` and
 //! `evict` report is true.
 
+mod gaps;
+mod refusals;
+
 use std::time::Duration;
 
 use portalock::{Lock, LockOptions, Mode, Wait};

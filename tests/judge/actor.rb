@@ -5,6 +5,10 @@
 
 require "portalock"
 
+# Only the main thread prints the history. If all did, one could wait for Ruby's lock on the output for longer than its
+# hold's time limit.
+HISTORY = Thread::Queue.new
+
 # One acquire, and then its hold.
 class Step
   # What another thread raises to end an acquire.
@@ -49,7 +53,7 @@ class Step
   private
 
   def record(event, value = nil)
-    $stdout.write("#{@id} #{Process.clock_gettime(Process::CLOCK_MONOTONIC, :microsecond)} #{event} #{value}\n")
+    HISTORY << "#{@id} #{Process.clock_gettime(Process::CLOCK_MONOTONIC, :microsecond)} #{event} #{value}"
   end
 
   def status_of
@@ -136,6 +140,14 @@ File.foreach(file) do |line|
   else programs.last.add_thread
   end
 end
-programs.map { |program| Thread.new { program.run } }.each(&:join)
+runner = Thread.new do
+  programs.map { |program| Thread.new { program.run } }.each(&:join)
+ensure
+  HISTORY.close
+end
+while (event = HISTORY.pop)
+  puts event
+end
+runner.join
 puts "done"
 $stdin.read

@@ -1,6 +1,7 @@
 //! The files of `src` use each other in one direction: there is no circle of files, and no layer
 //! reaches up.
 
+mod forbidden;
 mod parking;
 mod retries;
 mod sources;

@@ -5,7 +5,7 @@
 //! changes its options or begins an acquire. That would have to happen to the forking thread both
 //! before and after the fork.
 
-use std::path::Path;
+use crate::forbidden::forbid;
 
 /// What parks a thread. `Wait::Once` does not, so `Once` is found by its constructor.
 const PARKING: [&str; 8] = [
@@ -33,19 +33,5 @@ const EXEMPT: [&str; 4] = [
 
 #[test]
 fn the_library_uses_no_channel_or_cell_that_parks_its_caller() {
-    let mut ahead = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
-    while let Some(path) = ahead.pop() {
-        if EXEMPT.iter().any(|exempt| path.ends_with(exempt)) {
-            continue;
-        }
-        if path.is_dir() {
-            ahead.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-            continue;
-        }
-        let text = std::fs::read_to_string(&path).unwrap();
-        let code = text.split("\nmod tests {").next().unwrap();
-        for word in PARKING {
-            assert!(!code.contains(word), "{path:?} has {word}: use Oneshot, FirstTime or OnceBox");
-        }
-    }
+    forbid("src", &EXEMPT, &PARKING, "use Oneshot, FirstTime or OnceBox");
 }

@@ -329,7 +329,7 @@ impl<'a> Book<'a> {
         who: u8,
         effects: &mut Vec<Effect>,
     ) {
-        use protocol::hold::Input as Told;
+        use protocol::hold::{Disclosure, Input as Told};
         let phase = contender.phase();
         if hold.phase() != phase {
             hold::tell(hold, Told::Phase(phase), who, effects);
@@ -342,10 +342,13 @@ impl<'a> Book<'a> {
             if let Some(input) = before {
                 hold::tell(hold, input, who, effects);
             }
+            // The model's server never refuses a leave.
+            let is_leave_refused = false;
+            let disclosure = hold.disclosure(&output, is_leave_refused, Uptime::ZERO);
             let effect = match self.effect_of(output, who, contender) {
-                Some(Effect::Answer { .. }) if hold.is_silent(Uptime::ZERO) => None,
+                _ if disclosure == Disclosure::Nothing => None,
                 Some(Effect::Leave { keeps_seat, keeps_line, .. })
-                    if hold.is_silent(Uptime::ZERO) =>
+                    if disclosure == Disclosure::WithoutId =>
                 {
                     effects.push(Effect::Leave { known: false, keeps_seat, keeps_line });
                     Some(Effect::Command(Message::new(Kind::PublishLeft, who).count(WITHOUT_ID)))

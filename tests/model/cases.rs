@@ -14,7 +14,7 @@ pub fn most() -> Bounds {
 
 /// Explores the case. It must have no fault, and at least `states` states. With readers there are
 /// fewer states, because readers exchange few messages. With `PORTALOCK_SOAK` the search has no
-/// limit. `./dev soak` sets it.
+/// limit. `./dev soak explorer` sets it.
 pub fn holds(case: Case, states: usize) {
     let has_readers = case.plans.iter().any(|plan| plan.wants == Mode::Shared);
     let states = if has_readers { states / 1_000 } else { states };
@@ -297,7 +297,10 @@ fn replies_and_calls_may_pass_each_other() {
 fn a_waiter_is_served_whatever_comes_between_the_line_and_its_seat() {
     let case = || Case::new(&["W", "W", "W"]).on_channel(0);
     holds(case().long_line().premature(1), 20_000);
-    holds(case().two_streams().timeouts(1), 20_000);
+    // All states of this case need more than 23 GiB, so even a soak cuts it short.
+    let outcome = explore_within(&case().two_streams().timeouts(1), most());
+    assert!(outcome.violation.is_none(), "{}", outcome.trace);
+    assert!(outcome.states >= 20_000, "only {} states", outcome.states);
 }
 
 /// A waiter may learn at any moment that its ticket is of another counter, also while a call is on

@@ -61,7 +61,8 @@ pub fn explore_within(case: &Case, bounds: Bounds) -> Outcome {
 }
 
 /// Writes to the standard error directly, because the test harness hides the output of tests that
-/// pass. The number of states shows how much a passed test means.
+/// pass. The number of states shows how much a passed test means. `dev.d/steps.sh` sums up these
+/// lines.
 fn report(case: &Case, outcome: &Outcome, contenders: usize, spent: Duration) {
     let Outcome { states, transitions, depth, complete, .. } = outcome;
     let cut = if *complete { "" } else { ", cut short" };

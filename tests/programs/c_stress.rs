@@ -66,6 +66,14 @@ fn acquires_without_any_thread_leave_no_descriptors() {
 }
 
 #[test]
+fn first_acquires_on_a_shared_connection_fail_together_if_no_thread_can_start() {
+    let server = Server::start();
+    let program = Program::compile("tests/c/thread_limit.c", &["-lportalock", "-ldl"]);
+    // A host name would need a thread before the connection opens.
+    program.run(&server, &["together", &server.tcp_url(), &server.pid().to_string()]);
+}
+
+#[test]
 fn callbacks_and_the_log_handler_take_only_synchronous_signals() {
     run("tests/c/thread_signals.c", "mask");
 }

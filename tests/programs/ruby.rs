@@ -113,6 +113,26 @@ fn utf8_is_taken_under_any_label() {
     passes("test_encodings.rb");
 }
 
+/// `./dev` sets a locale, but cron and most containers have none.
+#[test]
+fn the_gem_works_without_a_locale() {
+    for file in ["test_encodings.rb", "test_job_data.rb"] {
+        let mut command = ruby(&format!("bindings/ruby/test/{file}"));
+        command.env_remove("LANG").env_remove("LC_ALL").env_remove("LC_CTYPE");
+        succeed(file, &mut command, Duration::from_secs(600));
+    }
+}
+
+#[test]
+fn json_shows_a_short_description_and_no_password() {
+    passes("test_json.rb");
+}
+
+#[test]
+fn a_flag_warns_of_a_string_and_stays_on() {
+    passes("test_flags.rb");
+}
+
 #[test]
 fn any_number_of_events_arrives() {
     passes("test_events.rb");
@@ -196,6 +216,11 @@ fn a_job_gets_the_row_that_was_looked_up() {
 #[test]
 fn limits_hold_on_a_queue_that_cannot_park_jobs() {
     passes("test_job_queues.rb");
+}
+
+#[test]
+fn a_job_says_whether_it_keeps_its_data() {
+    passes("test_job_data.rb");
 }
 
 #[test]

@@ -54,6 +54,7 @@ fn the_last_lines_name_each_failed_test_and_how_to_repeat_it() {
         ));
         let end = "== failed\nstep: some::bad\n    ./dev quick some::bad\nbuild\n    ./dev help\n\n1 passed, 2 failed\n";
         assert!(!passed && said.ends_with(end), "{said}");
+        assert!(!said.contains("good"), "a test that has passed is shown: {said}");
     }
 }
 
@@ -152,4 +153,21 @@ fn a_user_without_root_gets_one_command_for_all_missing_packages() {
         needs() { need no-such-program one sh dash && need nor-this two; }
         name_missing needs");
     assert!(!passed && said.ends_with(" one two\n") && said.lines().count() == 1, "{said}");
+}
+
+#[test]
+fn a_release_of_debian_that_the_mirror_lacks_comes_from_the_archive() {
+    let (_, said) = run(r#"
+        mkdir -p mirror/dists/new
+        echo release >mirror/dists/new/InRelease
+        host_mirror() { echo "copy:$PWD/mirror/"; }
+        debian_mirror new
+        debian_mirror old 2>/dev/null"#);
+    assert!(said.ends_with("/mirror/\nhttp://archive.debian.org/debian\n"), "{said}");
+}
+
+#[test]
+fn the_commands_get_a_locale_where_there_is_none() {
+    let (_, said) = run("unset LANG LC_ALL LC_CTYPE; . ./dev help >/dev/null; locale charmap");
+    assert_eq!(said, "UTF-8\n");
 }

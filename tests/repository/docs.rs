@@ -9,7 +9,6 @@
 mod compiled;
 mod fencing;
 mod interpreted;
-mod manual;
 mod markdown;
 mod names;
 mod run;

@@ -38,6 +38,11 @@ fn a_build_without_cgo_names_the_cause() {
     command.env("CGO_ENABLED", "0").args(["build", "-o", "/dev/null", "./leader"]);
     let said = text(&command.output().unwrap());
     assert!(said.contains("needs cgo: set CGO_ENABLED=1") && !said.contains("undefined"), "{said}");
+    // The tag lets an older Go show the files of a newer one.
+    let mut command = go("bindings/go");
+    command.env("CGO_ENABLED", "0").args(["list", "-e", "-tags=go1.21", "-f", "{{.GoFiles}}"]);
+    let files = output(&mut command);
+    assert!(files.contains("nocgo.go") && !files.contains("slog.go"), "{files}");
 }
 
 /// Runs the page's commands in a new module. An empty package stands in for Prometheus, so nothing
@@ -45,6 +50,7 @@ fn a_build_without_cgo_names_the_cause() {
 #[test]
 fn the_install_commands_of_the_page_work() {
     const NEW_MODULE: &str = "go mod init consumer
+        ln -s \"$CLONE\" _portalock
         mkdir -p stub/prometheus
         echo 'module github.com/prometheus/client_golang' >stub/go.mod
         echo 'package prometheus' >stub/prometheus/stub.go

@@ -370,7 +370,7 @@ fn the_cargo_c_settings_agree_with_cmake() {
 }
 
 fn assert_versions_are_refused(from: &str) {
-    for wanted in ["0.11", "1.0", "0.10.99"] {
+    for wanted in ["0.12", "1.0", "0.11.99"] {
         let dir = tempfile::tempdir().unwrap();
         let mut command = cmake(&[&"-S", &root().join("tests/install"), &"-B", &dir.path(), &from]);
         command.args(["-DHOW=find_package", &format!("-DWANTED={wanted}")]);
@@ -473,6 +473,20 @@ fn a_static_program_works_in_a_root_without_dev() {
     let mut inside = Command::new("unshare");
     inside.args(["--map-root-user", "--root"]).arg(bare.path());
     assert_eq!(run(inside.arg("/program").arg(server.tcp_url())), "holds\n");
+}
+
+#[test]
+fn a_cross_build_warns_unless_it_names_the_rust_target() {
+    let warns = |settings: &[&str]| {
+        let dir = tempfile::tempdir().unwrap();
+        let output = cmake(&[&"-S", &root(), &"-B", &dir.path()]).args(settings).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).contains("PORTALOCK_RUST_TARGET")
+    };
+    let cross = "-DCMAKE_SYSTEM_NAME=Linux";
+    assert!(warns(&[cross]));
+    assert!(!warns(&[cross, "-DPORTALOCK_RUST_TARGET=aarch64-unknown-linux-gnu"]));
+    assert!(!warns(&[]));
 }
 
 #[test]

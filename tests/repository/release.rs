@@ -4,7 +4,7 @@
 /// Makes the repository `work` with its packages, and `remote`. Git has no identity and none of the
 /// user's settings.
 const START: &str = r###"
-    unset "${!GIT_@}" EMAIL
+    unset "${!GIT_@}" EMAIL GITHUB_REPOSITORY
     export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 GIT_ALLOW_PROTOCOL=file SOURCE_DATE_EPOCH=1700000000
     export TOP=$PWD TMPDIR=$PWD/tmp
     set -eE
@@ -120,6 +120,15 @@ fn a_check_needs_no_packages_and_pushes_nothing() {
         ./dev release --check origin
         git -C ../remote tag "v$version" main
         if ./dev release --check origin; then exit 1; fi"#,
+    );
+}
+
+#[test]
+fn a_workflow_in_a_repository_with_another_name_is_refused() {
+    check(
+        r#"
+        GITHUB_REPOSITORY=other/name refused 'the repository is other/name'
+        GITHUB_REPOSITORY=$(cut -d / -f 2,3 <<<"${GO_MODULE^^}") ./dev release --check origin"#,
     );
 }
 

@@ -108,7 +108,7 @@ fn with_all_sentinels_listed_as_advised_one_may_stop() {
 
     estate.sentinels[0].kill();
     let error = client(&two).lock("job", reconnecting()).unwrap().try_acquire().unwrap_err();
-    assert!(error.message().ends_with("so list all sentinels in the URL"), "{error}");
+    assert!(error.message().contains("so list all sentinels in the URL;"), "{error}");
     hold(&all, "job").release_wait(LONG).unwrap();
 
     assert!(problem(&all, None, "sentinels").unwrap().fix.contains("SENTINEL RESET"));

@@ -10,6 +10,7 @@ use crate::effort::share_of;
 use crate::faults::Fault;
 use crate::runs::setting;
 use crate::setup::{Role, Setup, WAKE};
+use crate::trace::repeated_seed;
 use crate::world::{Outcome, World};
 
 /// An acquire has its place after so many round trips: to connect, to log in, to join, to draw a
@@ -64,7 +65,7 @@ fn impatient_line(dice: &mut Dice, faults: &[Fault]) -> Setup {
 
 fn run_world(seed: u64, setup: Setup, dice: Dice) -> Outcome {
     let mut world = World::new(setup, dice);
-    if setting("PORTALOCK_SIM_SEED") == Some(seed) {
+    if repeated_seed() == Some(seed) {
         world = world.traced(|line| println!("{line}"));
     }
     world.run()
@@ -83,7 +84,7 @@ fn run(seed: u64, faults: &[Fault], mutant: Option<Mutant>) -> (f64, f64) {
 
 fn check(seeds: u64) {
     let mut worst = [0.0_f64; 3];
-    let first = setting("PORTALOCK_SIM_SEED").or_else(|| setting("PORTALOCK_SIM_FIRST"));
+    let first = repeated_seed().or_else(|| setting("PORTALOCK_SIM_FIRST"));
     for seed in first.unwrap_or(1)..=seeds {
         let (overtaken, idle) = run(seed, &[], None);
         assert!(overtaken <= ARRIVAL, "seed {seed}: overtaken by {overtaken:.1} round trips");
@@ -100,20 +101,48 @@ fn a_line_keeps_its_order_and_the_lock_busy() {
     check(share_of(100));
 }
 
-/// In these seeds the line moves past the place of a waiter that visits the lock channel.
-#[test]
-fn a_visitor_keeps_its_place() {
-    for seed in [49, 106, 115] {
-        let (overtaken, _) = run(seed, &[Fault::Crash, Fault::Kick], None);
-        assert!(overtaken <= ARRIVAL, "seed {seed}: overtaken by {overtaken:.1} round trips");
+/// The holder's host vanishes, so some waiters of a long line visit the lock channel. The first
+/// half of the queue then gives up, and the calls reach the places of the visitors. Returns by how
+/// much time an acquire was overtaken.
+fn overtaken_during_visits(seed: u64, mutant: Option<Mutant>) -> Moment {
+    let mut dice = Dice::with_seed(seed);
+    let mut hosts = [1; 40];
+    hosts[0] = 0;
+    let mut setup = Setup { mutant, leaves_early: false, ..queue(&mut dice, &hosts, 60 * SECOND) };
+    setup.planned.push((150 * MS, Fault::Vanish, 600 * SECOND));
+    for role in &mut setup.actors[1..=20] {
+        role.waits = [Wait::For(span(2_500 * MS)); 2];
+        // These waiters do not come again.
+        role.think = (2 * SECOND, 2 * SECOND);
     }
+    let Outcome { violation, overtaken_by, .. } = run_world(seed, setup, dice);
+    assert!(violation.is_none() || mutant.is_some(), "seed {seed}: {violation:?}");
+    overtaken_by
+}
+
+#[test]
+fn a_visitor_keeps_its_place_while_the_line_moves() {
+    let mut seeds = 1..=10;
+    for seed in seeds.clone() {
+        assert_eq!(overtaken_during_visits(seed, None), 0, "seed {seed}");
+    }
+    let shows_mutant = |seed| overtaken_during_visits(seed, Some(Mutant::VisitorLosesPlace)) > 0;
+    assert!(seeds.any(shows_mutant), "no call reaches the place of a visitor");
 }
 
 /// In this seed a waiter rejoins with a higher id, while the next one comes from the line.
+const REJOIN_SEED: u64 = 126;
+
 #[test]
 fn a_waiter_that_rejoins_keeps_its_place() {
-    let (overtaken, _) = run(126, &[], None);
+    let (overtaken, _) = run(REJOIN_SEED, &[], None);
     assert!(overtaken <= ARRIVAL, "overtaken by {overtaken:.1} round trips");
+}
+
+#[test]
+fn a_waiter_that_rejoins_without_a_ping_is_overtaken() {
+    let (overtaken, _) = run(REJOIN_SEED, &[], Some(Mutant::RejoinWithoutPing));
+    assert!(overtaken > ARRIVAL, "the seed is stale: choose one that shows the mutant");
 }
 
 #[test]

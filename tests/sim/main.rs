@@ -9,7 +9,7 @@
 //! * [`scripts`], [`lua`]: its scripts, in Rust and in Lua.
 //! * [`network`], [`socket`]: the connections of all worlds, and their failures. [`traffic`]: their
 //!   packets as events.
-//! * [`fingerprint`]: a hash of all that the clients send.
+//! * [`fingerprint`]: a hash of all that the clients send. [`trace`]: what their machines do.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the
 //!   connections.
 //! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the
@@ -61,6 +61,7 @@ mod scripts;
 mod setup;
 mod sharing;
 mod socket;
+mod trace;
 mod traffic;
 mod verdicts;
 mod world;

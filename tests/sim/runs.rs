@@ -16,6 +16,7 @@ use crate::faults::ALL_FAULTS;
 use crate::scenarios;
 use crate::scripts::{CacheFault, Engine};
 use crate::setup::Setup;
+use crate::trace::repeated_seed;
 use crate::world::{Outcome, Stats, World};
 
 const SEEDS: u64 = 1_600;
@@ -180,7 +181,7 @@ fn soak_finds_no_violation() {
 /// If `PORTALOCK_SIM_SEED` is set, the test prints the trace of that seed.
 #[test]
 fn a_replay_of_a_seed_has_the_same_trace() {
-    let seed = setting("PORTALOCK_SIM_SEED");
+    let seed = repeated_seed();
     if let Some(seed) = seed {
         let outcome = world(seed, None).traced(|line| println!("{line}")).run();
         return must_hold(outcome.violation.map_or(Ok(()), |what| Err((seed, what))));

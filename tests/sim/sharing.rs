@@ -15,6 +15,7 @@ use crate::order::CommandOrder;
 use crate::runs::setting;
 use crate::scenarios::session;
 use crate::setup::{Role, Setup};
+use crate::trace::repeated_seed;
 use crate::world::World;
 
 const FOR_GOOD: Moment = 600 * SECOND;
@@ -35,7 +36,7 @@ impl Trial {
     fn start(self, scenario: impl FnOnce(&mut Dice) -> Setup) -> World {
         let mut dice = Dice::with_seed(self.seed);
         let mut world = World::new(Setup { mutant: self.mutant, ..scenario(&mut dice) }, dice);
-        if setting("PORTALOCK_SIM_SEED").is_some() {
+        if repeated_seed().is_some() {
             world = world.traced(|line| println!("{line}"));
         }
         world.start();
@@ -262,7 +263,7 @@ fn work_with_full_window(trial: Trial) -> Verdict {
 fn must_pass(seeds: u64, scene: impl Fn(Trial) -> Verdict) {
     let all = 1..=setting("PORTALOCK_SIM_SHARING").unwrap_or(seeds);
     let mut violations = Vec::new();
-    for seed in setting("PORTALOCK_SIM_SEED").map_or(all, |seed| seed..=seed) {
+    for seed in repeated_seed().map_or(all, |seed| seed..=seed) {
         match scene(Trial { seed, mutant: None }) {
             Ok(measured) => println!("seed {seed}: {measured}"),
             Err(what) => violations.push(format!("seed {seed} fails: {what}")),

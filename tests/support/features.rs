@@ -180,9 +180,9 @@ pub fn is_finding_of_version(subject: &str) -> bool {
     }
 }
 
-/// Lets a URL without parameters ask for RESP2, if the client would fall back to it. That fallback
-/// repeats the first join, which disturbs counts of members, and can cost a warning and fencing
-/// tokens.
+/// Lets a URL without parameters ask for RESP2, if `PORTALOCK_RESP2` is set or the client would fall
+/// back to it. That fallback repeats the first join, which disturbs counts of members, and can cost
+/// a warning and fencing tokens.
 pub fn without_fallback(url: String) -> String {
-    if has(Feature::Resp3) { url } else { url + "?protocol=resp2" }
+    url + if has(Feature::Resp3) { super::wanted_protocol() } else { "?protocol=resp2" }
 }

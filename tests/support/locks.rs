@@ -110,8 +110,8 @@ pub fn spawn_waiter<'scope, T: Send + 'scope>(
 ) -> ScopedJoinHandle<'scope, T> {
     let (sender, thread_id) = channel();
     let waiter = scope.spawn(move || {
-        // SAFETY: a plain system call.
-        sender.send(unsafe { libc::gettid() }).unwrap();
+        let own = std::fs::read_link("/proc/thread-self").expect("this test needs Linux");
+        sender.send(own.file_name().unwrap().to_str().unwrap().parse().unwrap()).unwrap();
         acquire()
     });
     let thread_id = thread_id.recv().unwrap();

@@ -27,6 +27,7 @@ pub mod offers;
 pub mod overlap;
 pub mod peers;
 pub mod periods;
+mod ports;
 pub mod process;
 pub mod program;
 pub mod proxy;
@@ -42,13 +43,13 @@ mod watchdog;
 pub mod worker;
 
 use std::io::Write;
-use std::net::TcpListener;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+
+pub use self::ports::free_port;
 
 /// Tells other threads to end, also if the test fails. Without this a scope would wait for them
 /// forever.
@@ -230,10 +231,10 @@ impl Server {
 
     /// Like [`url`](Self::url), but [without a fallback](features::without_fallback).
     pub fn url_without_fallback(&self) -> String {
-        if self.in_memory.is_some() || !wanted_protocol().is_empty() {
+        if self.in_memory.is_some() {
             return self.url();
         }
-        features::without_fallback(self.url())
+        features::without_fallback(format!("unix://{}", self.socket().display()))
     }
 
     /// Returns the URL with the TCP port.
@@ -408,7 +409,7 @@ impl Server {
     pub fn restart(&mut self) {
         self.kill();
         let _ = std::fs::remove_file(self.socket());
-        // Another test may have been given the port meanwhile.
+        // Where `free_port` cannot reserve the port, another test may have it now.
         assert!(wait_until(process::LONG, || self.launch()), "redis-server does not start again");
     }
 
@@ -434,7 +435,10 @@ pub fn field<'a>(line: &'a str, name: &str) -> &'a str {
 }
 
 /// Makes the child end when the thread that starts it ends. So no failure leaves the child behind.
+#[cfg(target_os = "linux")]
 pub fn die_with_parent(command: &mut Command) {
+    use std::os::unix::process::CommandExt;
+
     // SAFETY: prctl is safe to call between fork and exec.
     unsafe {
         command.pre_exec(|| {
@@ -443,6 +447,10 @@ pub fn die_with_parent(command: &mut Command) {
         });
     }
 }
+
+/// Other systems have no such signal, so a test that is killed leaves its children behind.
+#[cfg(not(target_os = "linux"))]
+pub fn die_with_parent(_: &mut Command) {}
 
 /// Returns the URL parameter that selects RESP2, if `PORTALOCK_RESP2` is set. Then each member has
 /// two connections.
@@ -501,12 +509,6 @@ pub fn skip(why: &str) {
         let mut skips = std::fs::File::options().append(true).create(true).open(path).unwrap();
         skips.write_all(line.as_bytes()).unwrap();
     }
-}
-
-/// Returns a port for a new server. Another process may take it, so a client that must find nobody
-/// uses [`nowhere`].
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Polls until `done` returns `true`. Returns `false` if that takes longer than `limit`.

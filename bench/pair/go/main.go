@@ -41,12 +41,21 @@ func main() {
 		_, err = io.ReadFull(server, make([]byte, len("+PONG\r\n")))
 		must(err)
 	}
+	reusesMutex := os.Args[1] == "Go"
 	one := func() [2]int64 {
 		ping()
 		begin := time.Now()
-		must(mutex.Lock(context.Background()))
-		acquired := time.Since(begin)
-		must(mutex.Unlock())
+		var acquired time.Duration
+		if reusesMutex {
+			must(mutex.Lock(context.Background()))
+			acquired = time.Since(begin)
+			must(mutex.Unlock())
+		} else {
+			must(client.WithLock(context.Background(), os.Args[4], func(context.Context) error {
+				acquired = time.Since(begin)
+				return nil
+			}))
+		}
 		return [2]int64{int64(acquired), int64(time.Since(begin))}
 	}
 	for i := 0; i < 20; i++ {

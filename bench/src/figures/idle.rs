@@ -9,7 +9,7 @@ use crate::process::Worker;
 const BARE: &str = "the same checks on bare sockets";
 
 /// Returns the processor time of a process so far, in seconds.
-fn processor_time(pid: i32) -> f64 {
+pub(super) fn processor_time(pid: i32) -> f64 {
     let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
     // SAFETY: both calls only fill local values.
     unsafe {

@@ -1,6 +1,6 @@
 //! The same pair through the C interface, the Go package, the gem and the command.
 use super::{Bench, time};
-use crate::process::{RUBY_BLOCK, installed};
+use crate::process::{GO_FUNCTION, RUBY_BLOCK, installed};
 use crate::work::now;
 
 const ADDED: &str = "added to a pair";
@@ -9,15 +9,17 @@ impl Bench {
     /// All run on the processor of the server. Then the time that they need does not depend on how
     /// fast another processor wakes.
     pub fn languages(&mut self) {
-        let all = ["C", "Go", "Ruby", RUBY_BLOCK];
+        let all = ["C", "Go", GO_FUNCTION, "Ruby", RUBY_BLOCK];
         let mut samples = self.pairs_on_one_core(&all);
         self.report.table("language");
         // The page has the time of a pair in the section `pairs`, where two processors share the
         // work.
         self.report.details(&["C", "pair", "p99"]);
-        let [c, go, ruby, block] =
+        let [c, go, function, ruby, block] =
             all.map(|who| self.times(who, "pair", &mut samples.get_mut(who).unwrap().pairs)[0]);
-        for (who, pair) in [("Go", go), ("Ruby", ruby), (RUBY_BLOCK, block)] {
+        for (who, pair) in
+            [("Go", go), (GO_FUNCTION, function), ("Ruby", ruby), (RUBY_BLOCK, block)]
+        {
             self.report.cell(who, ADDED, time((pair - c).max(0.0)));
         }
         self.report.target("Go takes at most 1.15 times as long as C", go <= 1.15 * c);

@@ -1,7 +1,7 @@
-//! One lock that gets more requests than it can serve. They arrive at random, however many wait
-//! already, and each has a timeout.
+//! A lock or semaphore that gets more requests than it can serve. They arrive at random, however
+//! many wait already, and each has a timeout.
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -30,10 +30,14 @@ enum Subject {
         shares: bool,
     },
     Key,
+    /// The work grows with the permits, so that the same requests are the same load.
+    Semaphore {
+        permits: u32,
+    },
 }
 
 /// Each row has its timeout for the lock.
-const ROWS: [(&str, Subject, Duration); 10] = [
+const ROWS: [(&str, Subject, Duration); 12] = [
     (OURS, Subject::Own { leaves_early: false }, DEADLINE),
     ("with a timeout of 250 ms", Subject::Own { leaves_early: false }, HALF),
     ("with `leave_early`", Subject::Own { leaves_early: true }, DEADLINE),
@@ -44,11 +48,13 @@ const ROWS: [(&str, Subject, Duration); 10] = [
     ("Go, shared", Subject::Go { shares: true }, DEADLINE),
     ("Go, shared, with a timeout of 250 ms", Subject::Go { shares: true }, HALF),
     ("a key, retried after 25 to 225 ms", Subject::Key, DEADLINE),
+    ("5 permits, 50 ms of work, a timeout of 250 ms", Subject::Semaphore { permits: 5 }, HALF),
+    ("10 permits, 100 ms of work, a timeout of 250 ms", Subject::Semaphore { permits: 10 }, HALF),
 ];
 
 /// What all requests of one measurement lock with.
 enum Locker {
-    Ours(Vec<Client>, Box<LockOptions>, Duration),
+    Ours { clients: Vec<Client>, options: Box<LockOptions>, timeout: Duration, permits: u32 },
     Key(Box<Pool>),
 }
 
@@ -62,14 +68,24 @@ impl Locker {
         let mut of_locks = LockOptions::new();
         of_locks.leave_early(subject == Subject::Own { leaves_early: true });
         let clients = (0..CLIENTS).map(|_| Client::new(url, of_clients.clone()).unwrap());
-        Self::Ours(clients.collect(), Box::new(of_locks), timeout)
+        let permits = if let Subject::Semaphore { permits } = subject { permits } else { 1 };
+        Self::Ours { clients: clients.collect(), options: Box::new(of_locks), timeout, permits }
+    }
+
+    fn permits(&self) -> u32 {
+        if let Self::Ours { permits, .. } = self { *permits } else { 1 }
     }
 
     /// Does the work under the lock, or gives up at the timeout. Only other failures are errors.
     fn request(&self, name: &str, mut dice: Dice, work: impl FnOnce()) -> portalock::Result<()> {
         match self {
-            Self::Ours(clients, options, timeout) => {
-                let lock = clients[dice.index(CLIENTS)].lock(name, LockOptions::clone(options))?;
+            Self::Ours { clients, options, timeout, permits } => {
+                let client = &clients[dice.index(CLIENTS)];
+                let options = LockOptions::clone(options);
+                let lock = match permits {
+                    1 => client.lock(name, options)?,
+                    _ => client.semaphore(name, *permits, options)?,
+                };
                 match lock.acquire(Wait::For(*timeout)) {
                     Ok(()) => {
                         work();
@@ -206,16 +222,17 @@ impl Flood {
     fn run(&self, name: &str, locker: &Locker) -> Outcome {
         let finished = Mutex::new(Vec::new());
         let errors = Mutex::new(Vec::new());
-        let is_held = AtomicBool::new(false);
+        let holders = AtomicU32::new(0);
+        let hold = HOLD * locker.permits();
         let begun = Instant::now();
         let work = |deadline: Instant| {
-            assert!(!is_held.swap(true, Ordering::SeqCst), "two requests hold the lock");
+            assert!(holders.fetch_add(1, Ordering::SeqCst) < locker.permits(), "too many holders");
             let left = deadline.saturating_duration_since(Instant::now());
-            sleep(HOLD.min(left));
-            if HOLD <= left {
+            sleep(hold.min(left));
+            if hold <= left {
                 finished.lock().unwrap().push(begun.elapsed());
             }
-            is_held.store(false, Ordering::SeqCst);
+            holders.fetch_sub(1, Ordering::SeqCst);
         };
         let request = |dice| {
             let deadline = Instant::now() + DEADLINE;

@@ -140,7 +140,7 @@ class JobBacklogsTest < JobsCase
       await_parked(5)
       worker("b", queue: "a") if rolling
       signal("a", :TERM)
-      eventually("the end of the worker") { !system("kill -0 #{old} 2>/dev/null") }
+      await_exit(old)
       open_all
       worker("b", queue: "a") unless rolling
       assert_drained 0..5

@@ -85,6 +85,7 @@ class JobRecordsTest < JobsCase
     refute_includes log, "transaction"
     assert_equal "true", in_child("Account.transaction { #{take} }")
     assert_equal 1, log.scan(/portalock.*Take the lock first, and open the transaction inside it/).size
+    assert_includes log, "REPEATABLE READ"
   end
 
   def test_a_grant_takes_no_connection_and_does_not_load_active_record

@@ -14,7 +14,7 @@ class JobTurnsTest < JobsCase
   def shut_down(name)
     pid = @workers.delete(name)
     Process.kill(:TERM, pid)
-    eventually("the worker's end", seconds: 3 * LONG) { !File.exist?("/proc/#{pid}") }
+    await_exit(pid, seconds: 3 * LONG)
   end
 
   def test_an_interrupted_job_does_not_wait_for_its_own_period_unless_that_is_a_rate

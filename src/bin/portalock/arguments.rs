@@ -95,7 +95,7 @@ pub enum Command {
     /// Lists the holders of each lock, then its waiters in queue order. Each client describes
     /// itself, and its times come from its own clock. This command does not join the queue. It also
     /// shows the pause in which a new server grants no lock with --reconnect, once a client has
-    /// tried to acquire it.
+    /// tried to acquire it. It leaves out waiters behind the first on a shared connection.
     #[command(after_long_help = pages::HOLDERS.text())]
     Holders(Holders),
     /// Show all locks that are in use

@@ -25,6 +25,7 @@ mod server;
 mod service;
 mod signals;
 mod table;
+mod threads;
 mod voice;
 mod wait;
 
@@ -108,8 +109,7 @@ fn with_suggestion(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Returns the error with stars in place of each argument that may be a URL, because a URL may have
-/// a password.
+/// Returns the error with stars in place of each argument that may be a secret.
 fn without_secrets(mut error: clap::Error) -> clap::Error {
     let kept: Vec<_> = error.context().map(|(kind, value)| (kind, value.clone())).collect();
     for (kind, value) in kept {
@@ -118,17 +118,16 @@ fn without_secrets(mut error: clap::Error) -> clap::Error {
             ContextValue::Strings(words) => ContextValue::Strings(
                 words.iter().map(|word| secret::conceal_value(word)).collect(),
             ),
-            // clap's hints repeat the argument, so drop each hint that may contain a URL.
+            // clap's hints repeat the argument, so drop each hint that may contain a secret.
             ContextValue::StyledStrs(hints) => ContextValue::StyledStrs(
-                hints.into_iter().filter(|hint| is_harmless(&hint.to_string())).collect(),
+                hints
+                    .into_iter()
+                    .filter(|hint| !secret::may_be_secret(&hint.to_string()))
+                    .collect(),
             ),
             other => other,
         };
         error.insert(kind, value);
     }
     error
-}
-
-fn is_harmless(text: &str) -> bool {
-    !text.contains("://") && !text.contains('@')
 }

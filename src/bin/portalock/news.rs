@@ -64,7 +64,10 @@ pub struct Outbox {
 impl Outbox {
     /// Sends an event. Returns `false` if nobody receives it any more.
     pub fn send(&self, news: News) -> bool {
-        self.sender.send(news).is_ok() && (&*self.waker).write(&[1]).is_ok()
+        let is_received = self.sender.send(news).is_ok();
+        // If this fails, the receiver finds the event at the end of its sleep.
+        let _ = portalock::retry_at_once(|| (&*self.waker).write(&[1]));
+        is_received
     }
 }
 
@@ -194,9 +197,4 @@ impl Inbox {
         let events = unsafe { BorrowedFd::borrow_raw(events) };
         self.signals.wait(&Vec::from_iter(other.into_iter().chain([events])), left);
     }
-}
-
-/// Starts a thread. Fails if the system allows no more threads.
-pub fn start(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    std::thread::Builder::new().spawn(work).map(drop)
 }

@@ -51,6 +51,11 @@ const LOG: (&str, &str) = (
      unsafe setup",
 );
 
+const TRACE: (&str, &str) = (
+    "PORTALOCK_TRACE",
+    "a pattern of lock names, such as 'jobs*'; at the level debug, the log then has each step of these locks",
+);
+
 /// The page of the whole command.
 pub const ALL: Page = Page {
     exits: &[],
@@ -110,6 +115,7 @@ pub const RUN: Page = Page {
         ),
         ("SHELL", "the shell for -c; the default is /bin/sh"),
         LOG,
+        TRACE,
     ],
     examples: &[
         (

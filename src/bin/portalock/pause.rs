@@ -16,7 +16,8 @@ pub const REMEDY: &str = "; if the last holder has ended, portalock evict ends t
 /// Why and for how long a lock is not granted.
 pub fn reason(left: Duration) -> String {
     format!(
-        "the server has started or become master, and pauses for up to {} so that holders can return",
+        "the server has started or become master, and pauses for up to {} so that holders can return \
+         (FLUSHDB has that effect too)",
         rounded(left)
     )
 }

@@ -12,6 +12,7 @@ use crate::default_url::explain;
 use crate::exit;
 use crate::failure::{Failure, Outcome};
 use crate::output::{plain, print, quote, say, span};
+use crate::threads;
 
 /// How often a watch looks for new masters, and for those whose round is due.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -91,7 +92,7 @@ impl Rounds<'_> {
         let client = self.client.clone();
         let news = self.news.clone();
         let Reap { timeout, watch, .. } = *self.arguments;
-        let started = std::thread::Builder::new().spawn(move || {
+        let started = threads::start("reaper", move || {
             let report = |of_round| _ = news.send(News::OfRound(of_round));
             let result = client.reap_all(&master, timeout, watch, &report);
             let _ = news.send(News::Ended(master.to_string(), result));

@@ -1,4 +1,4 @@
-//! Removes the passwords of URLs from messages, and from the environment of the command.
+//! Removes keys and the passwords of URLs from messages, and from the environment of the command.
 
 use url::Url;
 
@@ -25,9 +25,14 @@ pub fn conceal(text: &str) -> String {
     }
 }
 
-/// Replaces an argument that the command line does not accept, if it may be a URL or a part of one.
+/// Whether a text may contain a key, or a URL or a part of one, which may have a password.
+pub fn may_be_secret(text: &str) -> bool {
+    text.contains("://") || text.contains('@') || portalock::may_be_key(text)
+}
+
+/// Replaces an argument that the command line does not accept, if it may be a secret.
 pub fn conceal_value(value: &str) -> String {
-    if value.contains("://") || value.contains('@') { HIDDEN.to_owned() } else { conceal(value) }
+    if may_be_secret(value) { HIDDEN.to_owned() } else { conceal(value) }
 }
 
 fn conceal_field(word: &str) -> String {

@@ -8,7 +8,7 @@ use std::ptr::null;
 use std::time::Duration;
 
 use portalock::protocol::Uptime;
-use portalock::uptime;
+use portalock::{retry_at_once, uptime};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use signal_hook::iterator::backend::SignalDelivery;
@@ -20,6 +20,10 @@ use crate::exit;
 /// both.
 const HAS_ORIGIN_CODES: bool =
     cfg!(all(any(target_os = "linux", target_os = "android"), not(like_macos)));
+
+/// The longest sleep of [`Signals::wait`]. A wake-up is lost if the system has no memory for its
+/// byte, and a signal handler cannot try again later.
+const LONGEST_SLEEP: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
 
 /// A signal that this process has received.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +79,11 @@ fn seems_typed(signal: Signal, origin: Option<Pid>, session: i32) -> bool {
         && origin.is_none_or(|pid| lives_outside(pid) && !is_child(pid))
 }
 
+/// Whether this process has a controlling terminal.
+pub fn has_terminal() -> bool {
+    retry_at_once(|| std::fs::File::open("/dev/tty")).is_ok()
+}
+
 fn leads_session() -> bool {
     session_of(None) == Some(std::process::id().cast_signed())
 }
@@ -127,7 +136,7 @@ impl Signals {
         // the exit status of children.
         let numbers: Vec<_> = handled.chain([Signal::CHILD]).map(Signal::as_raw).collect();
         let delivery = SignalDelivery::with_pipe(read, write, WithRawSiginfo, &numbers)?;
-        let has_to_guess = !HAS_ORIGIN_CODES && std::fs::File::open("/dev/tty").is_ok();
+        let has_to_guess = !HAS_ORIGIN_CODES && has_terminal();
         let terminal_session = if has_to_guess { session_of(None) } else { None };
         Ok(Self { delivery, handled: Mask::of(&numbers), terminal_session, parked: Vec::new() })
     }
@@ -157,6 +166,7 @@ impl Signals {
     }
 
     /// Sleeps until a signal comes, until one of the files can be read, or for the time `left`.
+    /// Can return early.
     pub fn wait(&self, files: &[BorrowedFd], left: Option<Duration>) {
         let left = left.and_then(|left| Timespec::try_from(left).ok());
         let alarm = left.and_then(alarm_after);
@@ -168,7 +178,7 @@ impl Signals {
         // command inherits the parent's mask. The handler writes to the pipe, so no signal is
         // missed between these calls.
         let before = self.handled.unblock();
-        let _ = poll(&mut all, left.as_ref());
+        let _ = poll(&mut all, Some(&left.map_or(LONGEST_SLEEP, |left| left.min(LONGEST_SLEEP))));
         before.set();
     }
 }
@@ -250,10 +260,17 @@ pub fn without_handler(signal: Signal, act: impl FnOnce()) {
     mask.set();
 }
 
-/// Lets this thread write to a terminal from the background, in spite of `stty tostop`. Otherwise a
-/// message would stop the process, and a stopped holder or waiter delays all others.
-pub fn allow_background_writes() {
-    Mask::of(&[libc::SIGTTOU]).apply(libc::SIG_BLOCK);
+/// Calls `act` while this thread blocks all signals that can have a handler. A thread that `act`
+/// starts goes on blocking them.
+///
+/// SIGTTOU is one of them, so that thread can write to a terminal from the background, in spite of
+/// `stty tostop`. Otherwise a message would stop the process, which delays all other waiters.
+pub fn with_handlers_blocked<T>(act: impl FnOnce() -> T) -> T {
+    let all = HANDLED.into_iter().chain([Signal::CHILD, Signal::TTIN, Signal::TTOU]);
+    let before = Mask::of(&Vec::from_iter(all.map(Signal::as_raw))).apply(libc::SIG_BLOCK);
+    let outcome = act();
+    before.set();
+    outcome
 }
 
 /// Sets the action of a signal to `new`, or with `None` to the default. Returns the previous

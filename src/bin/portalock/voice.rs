@@ -8,6 +8,8 @@ use std::io::{self, Write};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::threads;
+
 /// The most texts that can be queued. That is enough for the log of a busy second.
 const MAX_TEXTS: usize = 1024;
 const SETTLE_LIMIT: Duration = Duration::from_millis(200);
@@ -74,13 +76,12 @@ impl Writer {
     fn put(&'static self, text: Text) {
         let mut queue = self.lock();
         if !queue.is_started {
-            let writer = std::thread::Builder::new().name("stderr".to_owned());
-            queue.is_started = writer.spawn(|| self.write()).is_ok();
+            queue.is_started = threads::start("stderr", || self.write()).is_ok();
         }
         if !queue.is_started {
             // No thread could be started, so write directly. That may block, but is better than no
             // message.
-            let _ = io::stderr().write_all(text.into_string().as_bytes());
+            write_out(&text.into_string());
             return;
         }
         queue.put(text);
@@ -93,7 +94,6 @@ impl Writer {
     }
 
     fn write(&self) {
-        crate::signals::allow_background_writes();
         let mut queue = self.lock();
         loop {
             let Some(text) = queue.take() else {
@@ -102,14 +102,18 @@ impl Writer {
             };
             queue.is_writing = true;
             drop(queue);
-            // One write for each text: other processes may write to standard error too, and lines
-            // must not mix.
-            let _ = io::stderr().write_all(text.as_bytes());
+            write_out(&text);
             queue = self.lock();
             queue.is_writing = false;
             self.changed.notify_all();
         }
     }
+}
+
+/// Makes one write for each text: other processes may write to standard error too, and lines must
+/// not mix.
+fn write_out(text: &str) {
+    let _ = portalock::retry_at_once(|| io::stderr().write_all(text.as_bytes()));
 }
 
 impl Text {

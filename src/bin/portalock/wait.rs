@@ -14,7 +14,7 @@ use crate::{exit, pause};
 /// wait ends soon.
 const PAUSE: Backoff = Backoff::from_millis(50, 1_000);
 /// How long members have to answer, if the time limit allows it.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PONG_WAIT: Duration = Duration::from_secs(2);
 /// How long members have to answer when the time limit is reached.
 const LAST: Duration = Duration::from_millis(100);
 /// For this long after the server's last answer, a refused login is tried again, because a new
@@ -59,7 +59,7 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
             Ok(_) if is_over => return Ok(arguments.conflict_exit_code),
             // The last check gave the members little time, so their silence means nothing. An
             // earlier check has found members, so report the lock as taken.
-            Err(error) if is_over && was_reached && patience < PATIENCE && is_silence(&error) => {
+            Err(error) if is_over && was_reached && patience < PONG_WAIT && is_silence(&error) => {
                 return Ok(arguments.conflict_exit_code);
             }
             // Give up if the time is over or the error will not pass. If the server has answered
@@ -104,8 +104,8 @@ fn check(
 /// although the limit is zero.
 fn answer_limit(limit: Option<Duration>, left: Option<Duration>) -> Duration {
     match (limit, left) {
-        (None | Some(Duration::ZERO), _) | (_, None) => PATIENCE,
-        (_, Some(left)) => left.clamp(LAST, PATIENCE),
+        (None | Some(Duration::ZERO), _) | (_, None) => PONG_WAIT,
+        (_, Some(left)) => left.clamp(LAST, PONG_WAIT),
     }
 }
 
@@ -129,12 +129,14 @@ fn is_silence(error: &Error) -> bool {
 
 fn may_pass(error: &Error, reached_at: Option<Instant>) -> bool {
     error.status() == Status::Unclear
+        || error.is_of_busy_server()
         || (reached_at.is_some() && error.is_retryable())
         || awaits_password(error, reached_at)
 }
 
 /// Whether the server has accepted the login a moment ago, and refuses it now. The new password may
-/// still come.
+/// still come, and an error of TLS may pass.
 pub fn awaits_password(error: &Error, reached_at: Option<Instant>) -> bool {
-    error.status() == Status::Auth && reached_at.is_some_and(|at| at.elapsed() < NEW_PASSWORD)
+    matches!(error.status(), Status::Auth | Status::Tls)
+        && reached_at.is_some_and(|at| at.elapsed() < NEW_PASSWORD)
 }

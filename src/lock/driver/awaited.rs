@@ -27,10 +27,12 @@ pub(crate) fn start_async(
     let end = poll_fn(move |context| {
         let _lives_as_long = &cancel;
         generation.check()?;
-        match &mut *lock(&state) {
+        let mut waker = context.waker().clone();
+        let mut state = lock(&state);
+        match &mut *state {
             State::Ended(outcome) => Poll::Ready(outcome.clone()),
-            State::Waiting(waker) => {
-                waker.clone_from(context.waker());
+            State::Waiting(stored) => {
+                std::mem::swap(stored, &mut waker);
                 Poll::Pending
             }
         }
@@ -38,6 +40,8 @@ pub(crate) fn start_async(
     Ok((hold, end))
 }
 
+/// A waker is code of the program, and dropping one can drop a task that closes this lock. So no
+/// waker is cloned, woken or dropped under the mutex around this state.
 enum State {
     Waiting(Waker),
     Ended(Result<()>),
@@ -49,8 +53,8 @@ struct Sender(Arc<Mutex<State>>);
 impl Sender {
     fn send(&self, outcome: Result<()>) {
         let mut state = lock(&self.0);
-        let State::Waiting(waker) = &*state else { return };
-        let waker = waker.clone();
+        let State::Waiting(waker) = &mut *state else { return };
+        let waker = std::mem::replace(waker, Waker::noop().clone());
         *state = State::Ended(outcome);
         drop(state);
         waker.wake();

@@ -1,6 +1,6 @@
 //! Asks the server whether one lock is still held.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::actions::{Caller, Progress};
 use super::lock_core::{LockCore, now};
@@ -15,6 +15,8 @@ pub(super) struct Check {
     /// When the server was asked. `None` if the hold was certain without asking.
     asked: Option<Instant>,
     until: Instant,
+    /// Whether the lock counts as lost without an answer, as at a plain release.
+    is_of_release: bool,
 }
 
 impl LockCore {
@@ -38,12 +40,20 @@ impl LockCore {
             attempt,
             asked: (!is_certain).then_some(asked),
             until: until.unwrap_or(asked + limit),
+            is_of_release: false,
         })
+    }
+
+    /// Begins the check that stands for the confirmation of a plain release.
+    pub(super) fn begin_check_of_release(&self) -> Result<Check> {
+        let until = Instant::now() + self.inner().machine.settings().release_limit();
+        Ok(Check { until, is_of_release: true, ..self.begin_check(None)? })
     }
 
     /// Returns the result of a check. Only `Caller::Waiting` blocks until the answer has come.
     pub(super) fn finish_check(&self, check: &Check, caller: Caller) -> Progress {
         let mut inner = self.inner();
+        let mut has_caught_up = false;
         loop {
             // Apply `hold_at_most` here too. If the keep-alive thread is late, the check would
             // confirm a hold that has expired.
@@ -54,15 +64,32 @@ impl LockCore {
                 Err(error) => Err(error),
                 Ok((attempt, _)) if attempt != check.attempt => Err(not_held_error()),
                 Ok((_, verified)) if verified >= check.asked => Ok(()),
-                _ if check.until <= Instant::now() => {
-                    let text = "the server has not confirmed the lock in time; it may be lost";
-                    Err(Error::new(Status::Timeout, text))
-                }
-                _ if caller == Caller::Waiting => {
+                _ if Instant::now() < check.until => {
+                    if caller != Caller::Waiting {
+                        return Progress::Pending(Some(check.until));
+                    }
                     inner = self.sleep(inner, Some(check.until));
                     continue;
                 }
-                _ => return Progress::Pending(Some(check.until)),
+                _ if !check.is_of_release => {
+                    let text = "the server has not confirmed the lock in time; it may be lost";
+                    Err(Error::new(Status::Timeout, text))
+                }
+                _ if has_caught_up => {
+                    self.change(&mut inner, Machine::lose_at_release);
+                    continue;
+                }
+                // Read once more before giving up: this process may have been suspended, with the
+                // answer unread.
+                _ => {
+                    drop(inner);
+                    if let Some(connection) = self.connection() {
+                        connection.catch_up(Duration::MAX);
+                    }
+                    has_caught_up = true;
+                    inner = self.inner();
+                    continue;
+                }
             };
             return Progress::Ended(outcome);
         }

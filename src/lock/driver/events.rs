@@ -6,19 +6,20 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-
-use once_cell::race::OnceBox;
 
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::log_entry::LogEntry;
 use crate::base::loss::Loss;
-use crate::base::mutex::lock;
+use crate::base::mutex::{MutexGuard, lock};
+use crate::base::once::OnceBox;
+use crate::base::passing::{is_passing, retry_at_once};
 use crate::lock::state::HoldId;
 use crate::redis::transport::await_descriptor;
+use crate::runtime::retry_later;
 
 /// The number of events at which the queue is full. Beyond it, the queue still keeps the latest
 /// result of an acquire and the latest loss of each lock.
@@ -114,20 +115,20 @@ impl EventSource {
 /// The events of a client and its locks. The queue exists only after the application has asked for
 /// it.
 #[derive(Debug, Default)]
-pub(crate) struct EventQueue(OnceBox<Events>);
+pub(crate) struct EventQueue(OnceBox<Arc<Events>>);
 
 impl EventQueue {
     /// Returns the queue, and creates it at the first call.
-    pub(crate) fn open(&self) -> Result<&Events> {
+    pub(crate) fn open(&self) -> Result<&Arc<Events>> {
         if let Some(events) = self.0.get() {
             return Ok(events);
         }
         let new = Events::new()?;
-        Ok(self.0.get_or_init(|| Box::new(new)))
+        Ok(self.0.get_or_init(|| new.clone()))
     }
 
     /// The queue, if the program has asked for it.
-    pub(crate) fn get(&self) -> Option<&Events> {
+    pub(crate) fn get(&self) -> Option<&Arc<Events>> {
         self.0.get()
     }
 }
@@ -271,7 +272,7 @@ impl EventBacklog {
 type LockAddress = usize;
 
 impl Events {
-    pub(crate) fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Arc<Self>> {
         let failed = |error: io::Error| {
             descriptors::failure(&error, Status::Internal, "no descriptor for events")
         };
@@ -281,7 +282,7 @@ impl Events {
         for end in [reader.as_fd(), writer.as_fd()] {
             rustix::io::ioctl_fionbio(end, true).map_err(|error| failed(error.into()))?;
         }
-        Ok(Self { queue: Mutex::default(), reader, writer })
+        Ok(Arc::new(Self { queue: Mutex::default(), reader, writer }))
     }
 
     /// The descriptor. The application may only poll it for reading.
@@ -291,19 +292,19 @@ impl Events {
 
     /// Adds an event, unless it is unwanted. So none that [`forget`](Self::forget) would have
     /// removed comes after that call.
-    pub(super) fn push(&self, event: Event, source: &EventSource) {
+    pub(super) fn push(self: &Arc<Self>, event: Event, source: &EventSource) {
         let mut queue = lock(&self.queue);
         if queue.closed || !source.wants(&event) {
             return;
         }
         queue.push(Topic::of(&event, source.address()), event);
         if queue.events.len() == 1 {
-            self.raise();
+            self.raise(queue);
         }
     }
 
     /// Adds an event that belongs to no lock object.
-    pub(crate) fn push_without_lock(&self, kind: EventKind) {
+    pub(crate) fn push_without_lock(self: &Arc<Self>, kind: EventKind) {
         static NO_LOCK: EventSource = EventSource { first_wanted: AtomicU64::new(0) };
         self.push(Event::without_lock(kind), &NO_LOCK);
     }
@@ -350,22 +351,37 @@ impl Events {
     }
 
     /// Closes the queue, and wakes the threads that wait for an event.
-    pub(crate) fn close(&self) {
+    pub(crate) fn close(self: &Arc<Self>) {
         let mut queue = lock(&self.queue);
         *queue = QueuedEvents { closed: true, ..QueuedEvents::default() };
-        self.raise();
+        self.raise(queue);
     }
 
-    // `raise` makes the pipe readable, and `lower_if` empties it. Both can ignore errors: the pipe
-    // never has more than a few bytes, and a read finds a byte or nothing.
-    fn raise(&self) {
-        let _ = (&self.writer).write(&[1]);
-    }
-
-    fn lower_if(&self, empty: bool) {
-        if empty {
-            let _ = (&self.reader).read(&mut [0; 8]);
+    /// Makes the pipe readable. If the system has no memory for that, the keep-alive thread tries
+    /// again, or the program would never fetch the events.
+    fn raise(self: &Arc<Self>, queue: MutexGuard<'_, QueuedEvents>) {
+        if self.try_raise(&queue) {
+            return;
         }
+        drop(queue);
+        let own = Arc::downgrade(self);
+        let _ =
+            retry_later(move || own.upgrade().is_none_or(|own| own.try_raise(&lock(&own.queue))));
+    }
+
+    /// Returns `false` if the pipe still has to be made readable.
+    fn try_raise(&self, queue: &QueuedEvents) -> bool {
+        if queue.events.is_empty() && !queue.closed {
+            return true;
+        }
+        !retry_at_once(|| (&self.writer).write(&[1])).is_err_and(|error| is_passing(&error))
+    }
+
+    /// Empties the pipe. A read of a pipe fails only if it finds nothing.
+    fn lower_if(&self, empty: bool) {
+        let mut bytes = [0; 8];
+        // Each late write of `raise` can add a byte.
+        while empty && (&self.reader).read(&mut bytes).is_ok_and(|count| count == bytes.len()) {}
     }
 }
 
@@ -391,7 +407,7 @@ mod tests {
         std::iter::from_fn(|| next(events)).map(|event| event.tag).collect()
     }
 
-    fn push(events: &Events, tag: usize) {
+    fn push(events: &Arc<Events>, tag: usize) {
         events.push(event(tag), &EventSource::default());
     }
 

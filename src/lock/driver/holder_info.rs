@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use once_cell::race::OnceBox;
-
 use crate::base::fork::PerProcess;
+use crate::base::once::OnceBox;
 use crate::base::options::LockOptions;
 use crate::protocol::wire::HolderInfo;
 
@@ -14,7 +13,7 @@ static HOST: OnceBox<Arc<str>> = OnceBox::new();
 /// the time, which changes.
 pub(crate) fn of(options: &LockOptions) -> Option<HolderInfo> {
     options.disclose.then(|| HolderInfo {
-        host: Some(HOST.get_or_init(|| Box::new(host_name())).clone()),
+        host: Some(HOST.get_or_init(host_name).clone()),
         pid: pid(),
         label: options.label.clone(),
         ..HolderInfo::default()
@@ -25,7 +24,7 @@ pub(crate) fn of(options: &LockOptions) -> Option<HolderInfo> {
 /// rest of `of`.
 fn pid() -> Option<u64> {
     static PID: PerProcess<u64> = PerProcess::new();
-    let made = PID.get_or_make(|_| true, || Ok(std::process::id().into()));
+    let made = PID.get_or_make(|| Ok(std::process::id().into()));
     made.ok().map(|(pid, _)| *pid)
 }
 

@@ -8,10 +8,10 @@ use super::callbacks::{AcquiredCallback, Retired};
 use super::handle::Handle;
 use super::lingering::LingeringLocks;
 use super::lock_core::{LockCore, now};
-use super::operation::Operation;
+use super::operation::{Awaited, Operation};
 use crate::base::error::Result;
 use crate::base::options::Wait;
-use crate::lock::state::{HoldId, Release};
+use crate::lock::state::{HoldId, Machine, Release};
 use crate::protocol::Mode;
 use crate::protocol::hold::Certainty;
 
@@ -71,6 +71,9 @@ pub(crate) trait Lockable: Send + Sync + 'static {
         // release. A lock with a period stays on the channel and gets no such reply, so check first
         // that it is still held.
         let parts = self.parts();
+        for core in &parts {
+            core.change(&mut core.inner(), Machine::end_work);
+        }
         let lingering =
             parts.iter().filter(|core| core.inner().machine.lingers_until(now()).is_some());
         // A confirmed release always asks the server whether the lock is still held. Other releases
@@ -80,7 +83,9 @@ pub(crate) trait Lockable: Send + Sync + 'static {
             Release::Unconfirmed => {
                 Operation::on_all(lingering, |core| core.begin_check(None).map(|_| None))
             }
-            _ => Operation::checks(lingering, None),
+            _ => Operation::on_all(lingering, |core| {
+                Ok(Some(Awaited::Check(core.begin_check_of_release()?)))
+            }),
         };
         checks.then(move |was_held| self.end_hold(only, how).map(|outcome| outcome.and(was_held)))
     }

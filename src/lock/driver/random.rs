@@ -32,7 +32,7 @@ pub(super) fn arrival() -> Arrival {
 
 /// A random number. Each acquire needs one, and a system call for each would take too long.
 pub(super) fn random() -> u64 {
-    let unused = UNUSED.get_or_make(|_| true, || Ok(Mutex::default()));
+    let unused = UNUSED.get_or_make(|| Ok(Mutex::default()));
     let number = unused.ok().and_then(|(unused, _)| {
         let mut unused = lock(unused);
         if unused.is_empty() {

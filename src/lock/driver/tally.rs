@@ -80,6 +80,13 @@ impl Tally {
         }
     }
 
+    /// How long the present acquire has lasted, if it has had to wait.
+    pub(super) fn waited(&self) -> Option<Duration> {
+        let state = lock(&self.state);
+        let acquire = state.acquire.as_ref()?;
+        acquire.has_waited.then(|| acquire.begun.elapsed())
+    }
+
     /// Makes a cancel of the present acquire count as a timeout, for a binding that enforces the
     /// timeout by cancelling.
     pub(crate) fn note_overdue(&self) {

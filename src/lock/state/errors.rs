@@ -29,10 +29,15 @@ pub(crate) fn lost_error(loss: &Loss) -> Error {
     Error::new(Status::Lost, format!("the lock was lost: {}", loss.message))
 }
 
+pub(super) fn unconfirmed_release_error() -> Error {
+    Error::new(Status::Timeout, "the server has not confirmed the release in time")
+}
+
 /// The error of an acquire in the pause of a new master.
 pub fn pause_error(left: Duration, may_be_fixed: bool) -> Error {
     let text = format!(
-        "the server has just started or become master, and waits another {} ms for holders to return{}",
+        "the server has just started or become master, and waits another {} ms for holders to return \
+         (FLUSHDB has that effect too){}",
         left.as_millis(),
         pause_hint(may_be_fixed)
     );

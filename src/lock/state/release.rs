@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use super::errors::unconfirmed_release_error;
 use super::io::{Action, Input, Notice, Outbox};
 use super::returning::Return;
 use super::settings::Settings;
-use crate::base::error::{Error, Status};
 use crate::connection::session::{Ask, AttemptId, OpResult, Orphan, SessionOp, Stopped};
 use crate::protocol::hold::Storage;
 
@@ -124,11 +124,7 @@ impl<C: Clone> Releasing<C> {
                 // The connection has ended. Another connection removes the reservation, and its
                 // success confirms the release.
                 (Release::Confirmed(until), Stopped::Ended) if settings.reconnects() => until,
-                // Wait for the whole session timeout: a delay that the hold would survive must not
-                // make its release a loss.
-                (Release::Plain, Stopped::Unproven) => {
-                    now + settings.answer_limit().max(settings.timeouts.certain_for())
-                }
+                (Release::Plain, Stopped::Unproven) => now + settings.release_limit(),
                 _ => {
                     self.is_confirmed = true;
                     now
@@ -140,10 +136,7 @@ impl<C: Clone> Releasing<C> {
             (None, _) => action_for(SessionOp::Release(self.ask(settings))),
             _ if self.is_confirmed => end(Ok(())),
             (Some(until), _) if now < until => Action::Wait(Some(until)),
-            (_, Input::Called(OpResult::CaughtUp)) => end(Err(Error::new(
-                Status::Timeout,
-                "the server has not confirmed the release in time",
-            ))),
+            (_, Input::Called(OpResult::CaughtUp)) => end(Err(unconfirmed_release_error())),
             // Read once more before giving up: this process may have been suspended, with the
             // answer unread.
             _ => action_for(SessionOp::CatchUp),

@@ -89,13 +89,14 @@ impl<'a> Watcher<'a> {
         id: WatcherId,
     ) -> Result<Self> {
         let mut observer = Observer::of(blocking, names, unique_id());
+        observer.warn_of_gaps();
         let channel = names.token_channel(WATCHERS).to_string();
         let mut commands = Commands::of(names);
         commands.subscribe(&[(&channel).into()]);
         commands.count_as_question((&channel).into());
         observer.server.send(commands);
-        let mut watchers = observer.reply()?.pairs().into_iter().filter_map(|(_, n)| n.text());
-        let wait = if watchers.any(|n| n == "1") { Duration::ZERO } else { TAKE_OVER + id.delay() };
+        let is_alone = observer.count()? == Some(1);
+        let wait = if is_alone { Duration::ZERO } else { TAKE_OVER + id.delay() };
         Ok(Self {
             observer,
             names,
@@ -117,7 +118,7 @@ impl<'a> Watcher<'a> {
         };
         self.owed_since = None;
         if let Heard::Ping(ping) = heard {
-            self.conclude(ping);
+            return Ok(self.conclude(ping).map(WatcherEvent::Report));
         }
         let Heard::Other(frame) = heard else { return Ok(None) };
         Ok(match frame {
@@ -178,20 +179,29 @@ impl<'a> Watcher<'a> {
 
     /// Reports as soon as a holder has answered this ping, or all members have. If the server
     /// cannot list the periods and reservations, that proves nothing, and counts as silence.
-    fn conclude(&mut self, ping: u32) {
+    /// Returns a report that is only for this watcher.
+    fn conclude(&mut self, ping: u32) -> Option<Report> {
         let answers = self.observer.pings.answers(ping);
         let report = match self.report_of(answers, false) {
-            _ if !answers.is_complete() && answers.holders().next().is_none() => return,
+            _ if !answers.is_complete() && answers.holders().next().is_none() => return None,
             // Wait for the server's lists of entries, because they have the holder's period.
-            _ if !answers.is_delivered() => return,
+            _ if !answers.is_delivered() => return None,
             Some(report) => report,
+            // This user has been warned that it cannot see a period. Other watchers have not, so
+            // they have to ask for themselves.
+            None if self.observer.lacks_entries => {
+                self.is_reporter = false;
+                self.close_through(ping);
+                return Some(Report::Nobody);
+            }
             None if answers.check_entries().is_ok() => Report::nobody(),
-            None => return,
+            None => return None,
         };
         self.publish(&report);
         // Close the earlier pings too. A late answer to one of them would be reported after this
         // newer state.
         self.close_through(ping);
+        None
     }
 
     /// The report of a holder that has answered, or else of one that is away. `may_answer` says

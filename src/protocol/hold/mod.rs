@@ -8,12 +8,14 @@
 //! Tell the hold each [`Input`], and carry out its [`Output`]s. Start with [`HoldMachine::handle`].
 
 mod deadline;
+mod disclosure;
 mod io;
 mod key_checks;
 mod reservation;
 mod state;
 
 pub use deadline::{Certainty, Deadline};
+pub use disclosure::Disclosure;
 pub use io::{
     Claim, End, Ending, Entry, EntryTerm, Evidence, Failure, Input, KeyCheck, Output, Rules,
     Storage, StoredEntry, Timer, Verdict,

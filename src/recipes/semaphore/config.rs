@@ -23,7 +23,7 @@ pub(super) const SLOTS: usize = 4;
 
 /// The settings of a semaphore, or of a job's places.
 pub(super) struct SemaphoreConfig {
-    pub(super) name: String,
+    pub(super) name: Arc<str>,
     pub(super) shape: Shape,
     pub(super) plain: Arc<Names>,
     pub(super) options: LockOptions,
@@ -60,13 +60,7 @@ impl SemaphoreConfig {
             plain = plain.with_size(&Arc::new(size));
         }
         options.semaphore = shape.size().map(|_| name.into());
-        Ok(Arc::new(Self {
-            name: name.to_owned(),
-            shape,
-            plain: Arc::new(plain),
-            options,
-            refusals,
-        }))
+        Ok(Arc::new(Self { name: name.into(), shape, plain: Arc::new(plain), options, refusals }))
     }
 
     pub(super) fn permits(&self) -> usize {

@@ -61,7 +61,7 @@ impl Memory {
             );
             return Err(Error::new(Status::Forked, text));
         }
-        let (servers, _) = SERVERS.get_or_make(|_| true, || Ok(Mutex::default()))?;
+        let (servers, _) = SERVERS.get_or_make(|| Ok(Mutex::default()))?;
         let new = || {
             known::add(name);
             Arc::new(Self { name: name.to_owned(), state: Arc::default() })

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use once_cell::race::OnceBox;
-
 use super::own_times::{OwnTime, OwnTimes};
 use crate::base::first_time::FirstTime;
 use crate::base::mutex::lock;
+use crate::base::once::OnceBox;
 use crate::protocol::{Entry, HolderId, Names, announced_in, drift_in};
 
 /// For at most this many locks, a client remembers that another member has a longer reservation
@@ -34,7 +33,7 @@ impl ReservationTimes {
     }
 
     pub(crate) fn set_least(&self, span: Duration) {
-        self.least.get_or_init(|| Box::new(span));
+        self.least.get_or_init(|| span);
     }
 
     /// Records the reservation time of a lock object, before its first claim. The time is forgotten

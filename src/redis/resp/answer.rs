@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::refusal::{Reason, Refusal};
+use super::refusal::{Lacks, Reason, Refusal};
 use crate::base::error::Error;
 use crate::protocol::hold::KeyCheck;
 use crate::protocol::{Count, Front, HolderId, Ticket, Verdict};
@@ -71,9 +71,11 @@ pub(crate) enum Answer {
     /// The lock is free: the connection has joined as the only member, and the key check has found
     /// no entry. `writers` is 1 if the member is a writer, and 0 if it is a reader.
     Free { writers: u64 },
-    /// The entries of one mode, or why the server cannot tell now. The list is empty if the user
-    /// may not ask.
+    /// The entries of one mode, or why the server cannot tell now. The list is empty if the server
+    /// cannot have them.
     Entries(Result<Vec<ListedEntry>, Box<Error>>),
+    /// The user may not ask for the entries.
+    EntriesDenied(Lacks),
     /// How many connections were ended, or the server's error.
     Killed(Result<u64, String>),
     /// Whether the note about a silent member is old enough for a reap. `false` if the server has

@@ -36,6 +36,9 @@ pub(crate) enum Reason {
     ProtectedMode,
     TooManyClients,
     NoResp3,
+    /// The server takes no ordinary command on a subscribed connection. That is a rule of RESP2,
+    /// which miniredis applies to RESP3 too.
+    Subscribed,
     NoSuchDatabase,
 
     /// The user lacks an ACL rule.
@@ -219,7 +222,11 @@ impl Refusal {
 
     /// The error for the user. Its message ends with `hint`.
     pub(crate) fn error(&self, hint: &str) -> Error {
-        Error::new(self.reason.status(), format!("the server says: {self}{hint}"))
+        let cure = match self.reason {
+            Reason::Subscribed => "; a server such as miniredis needs protocol=resp2 in the URL",
+            _ => "",
+        };
+        Error::new(self.reason.status(), format!("the server says: {self}{cure}{hint}"))
             .caused_by(self.reason.cause())
     }
 }
@@ -282,6 +289,7 @@ fn classify(code: &str, words: &str) -> Reason {
         "ERR" if begins(&["wrong number of arguments for 'auth'"]) => WrongPassword,
         "ERR" if begins(&["DB index is out of range", "invalid DB index"]) => NoSuchDatabase,
         "ERR" if begins(&["SELECT is not allowed"]) => NoSuchDatabase,
+        _ if has(&["SUBSCRIBE"]) && has(&["allowed in this context"]) => Subscribed,
         _ if begins(&["max number of clients"]) => TooManyClients,
         _ if words == "syntax error" => Syntax,
         _ if has(&["cluster support disabled"]) => NoCluster,
@@ -317,11 +325,17 @@ impl Reason {
 
     pub(super) fn cause(self) -> Option<Cause> {
         match self {
+            Self::Busy => Some(Cause::Busy),
             Self::TooManyClients => Some(Cause::TooManyClients),
             Self::UnknownCommand | Self::UnknownSubcommand => Some(Cause::UnknownCommand),
             Self::Forbidden(Lacks::Name) => Some(Cause::ForbiddenName),
             _ => None,
         }
+    }
+
+    /// Whether the server answers hardly any command now, but will again.
+    pub(crate) fn is_not_ready(self) -> bool {
+        matches!(self, Self::Busy | Self::Loading)
     }
 
     /// Whether the server will never answer this command to this user.

@@ -28,6 +28,7 @@ enum Pin {
 pub(crate) struct ClusterNode {
     pin: Option<Pin>,
     found: AtomicBool,
+    unverified: AtomicBool,
 }
 
 impl ClusterNode {
@@ -58,11 +59,19 @@ impl ClusterNode {
                 ));
                 return None;
             }
-            None if self.is_found() => {
-                NodeCheck::Suspected { url: url().into(), id: None, is_alone: false }
-            }
+            None if self.is_found() => NodeCheck::Suspected {
+                node: self.clone(),
+                url: url().into(),
+                id: None,
+                is_alone: false,
+            },
             None => NodeCheck::Unsuspected(self.clone()),
         })
+    }
+
+    /// Whether an observer has gone on at a node although there may be other masters.
+    pub(crate) fn is_unverified(&self) -> bool {
+        self.unverified.load(Ordering::Relaxed)
     }
 
     /// Whether a connection has led to a node of a cluster.
@@ -79,6 +88,7 @@ pub(super) enum NodeCheck {
     /// An earlier connection has found a cluster node, so this one has to find out whether there
     /// are other masters.
     Suspected {
+        node: Arc<ClusterNode>,
         /// The URL of the cluster, for errors.
         url: Box<str>,
         /// The id of the node, for errors.
@@ -138,7 +148,9 @@ impl NodeCheck {
         let text = text_of(reply).unwrap_or_default();
         let size = |line: &str| line.strip_prefix("cluster_size:")?.trim().parse::<u64>().ok();
         let Some(masters) = text.lines().find_map(size) else { return Ok(()) };
-        let Self::Suspected { url, id, is_alone } = self else { return self.read_mode("cluster") };
+        let Self::Suspected { url, id, is_alone, .. } = self else {
+            return self.read_mode("cluster");
+        };
         // A master that has just started reports the size 1 until its cluster is up, so the size
         // alone proves nothing.
         let is_sure =
@@ -154,7 +166,8 @@ impl NodeCheck {
     /// another node has the key. For a server that may be a cluster node although the URL names a
     /// single server, this fails if the refusal shows other masters, or cannot rule them out.
     pub(super) fn read_touch(&self, reply: &Value, only_observes: bool) -> Result<()> {
-        let (Self::Suspected { url, id, is_alone }, Some(refusal)) = (self, Refusal::of(reply))
+        let (Self::Suspected { node, url, id, is_alone }, Some(refusal)) =
+            (self, Refusal::of(reply))
         else {
             return Ok(());
         };
@@ -163,9 +176,12 @@ impl NodeCheck {
                 Err(wrong_url("with several masters", url, id.as_deref()))
             }
             reason if *is_alone || reason.is_the_masters() => Ok(()),
-            // The documented ACL user for observers may neither send `CLUSTER INFO` nor touch a
-            // key. Let it pass: an observer cannot become a second holder.
-            Reason::Forbidden(_) if only_observes => Ok(()),
+            // An observer's user may lack the rights to send `CLUSTER INFO` and to touch a key.
+            // Let it pass: an observer cannot become a second holder.
+            Reason::Forbidden(_) if only_observes => {
+                node.unverified.store(true, Ordering::Relaxed);
+                Ok(())
+            }
             Reason::Forbidden(_) => {
                 let which = format!("that may have several masters{}", naming_missing(rule::STATE));
                 Err(wrong_url(&which, url, id.as_deref()))

@@ -14,6 +14,8 @@ mod basic_constraints;
 mod local;
 #[cfg(feature = "tls")]
 mod pem;
+#[cfg(feature = "tls")]
+mod pem_repair;
 mod poll;
 mod resolver;
 mod socket;

@@ -11,8 +11,10 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
+use super::pem_repair::{Flaw, NO_SECTION, NOT_PEM, repair};
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
+use crate::base::first_time::warn_once;
 use crate::base::pem_source::PemSource;
 
 const MAX_BYTES: usize = 16 << 20;
@@ -36,12 +38,34 @@ pub(super) fn identity(certificate: &PemSource, key: &PemSource) -> Result<Certi
     })?;
     // Check that the certificate contains the key's public part. The check in rustls cannot parse
     // certificates of version 1, which servers accept.
-    if signer.public_key().is_some_and(|public| !contains(&chain[0], &public)) {
-        let text =
-            format!("{certificate} and {key} do not match: the key belongs to another certificate");
-        return Err(Error::new(Status::Invalid, text));
+    let fits_key = |chain: &[CertificateDer]| {
+        signer.public_key().is_none_or(|public| contains(&chain[0], &public))
+    };
+    if fits_key(&chain) {
+        return Ok(CertifiedKey::new(chain, signer));
     }
-    Ok(CertifiedKey::new(chain, signer))
+    // A quote before a chain hides only the first certificate, which is the one for the key.
+    if let Some(chain) = repaired_certificates(certificate)
+        && fits_key(&chain)
+    {
+        return Ok(CertifiedKey::new(chain, signer));
+    }
+    let text =
+        format!("{certificate} and {key} do not match: the key belongs to another certificate");
+    Err(Error::new(Status::Invalid, text))
+}
+
+/// The certificates of the trusted CAs. A text that is usable in part gets a warning and no repair,
+/// because a repair would make a working client trust further CAs.
+pub(super) fn authorities(source: &PemSource) -> Result<Vec<CertificateDer<'static>>> {
+    let found = certificates(source)?;
+    if repaired_certificates(source).is_some_and(|all| all.len() > found.len()) {
+        warn_once!(
+            target: "portalock::setup",
+            "a certificate in tls_ca_pem is ignored; remove the quotes and escapes from the text"
+        );
+    }
+    Ok(found)
 }
 
 /// The certificates of all files in a directory.
@@ -54,7 +78,7 @@ pub(super) fn directory(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     }
     if found.is_empty() {
         let source = PemSource::file(path);
-        Err(unreadable("directory of certificates", &source, &"it has none in PEM format"))
+        Err(unreadable("directory of certificates", &source, &NO_SECTION))
     } else {
         Ok(found)
     }
@@ -74,19 +98,34 @@ pub(super) fn certificates(source: &PemSource) -> Result<Vec<CertificateDer<'sta
     items("certificate", source)
 }
 
-/// Reads all items of one kind. Fails if there is none.
+/// The certificates of a text after its repair. `None` for a file, or if the repair fails.
+fn repaired_certificates(source: &PemSource) -> Option<Vec<CertificateDer<'static>>> {
+    let PemSource::Text { .. } = source else { return None };
+    let text = text_of("certificate", source).ok()?;
+    parse(&repair(&text).ok()?).ok()
+}
+
+/// Reads all items of one kind. Fails if there is none. A text that cannot be read as it stands is
+/// repaired. A file is not, so that it means the same to other programs that read it.
 fn items<T: PemObject>(what: &str, source: &PemSource) -> Result<Vec<T>> {
     let text = text_of(what, source)?;
-    let why = match T::pem_slice_iter(text.as_bytes()).collect::<std::result::Result<Vec<_>, _>>() {
-        Ok(found) if !found.is_empty() => return Ok(found),
+    let mut found = parse(&text);
+    if found.is_err() && matches!(source, PemSource::Text { .. }) {
+        found = repair(&text).and_then(|repaired| parse(&repaired));
+    }
+    found.map_err(|flaw| unreadable(what, source, &flaw))
+}
+
+fn parse<T: PemObject>(text: &str) -> std::result::Result<Vec<T>, Flaw> {
+    match T::pem_slice_iter(text.as_bytes()).collect::<std::result::Result<Vec<_>, _>>() {
+        Ok(found) if !found.is_empty() => Ok(found),
         _ if text.contains("ENCRYPTED") => {
-            "it has a passphrase; openssl pkey -in FILE -out NEW removes it"
+            Err("it has a passphrase; openssl pkey -in FILE -out NEW removes it")
         }
-        Ok(_) => "it has none in PEM format",
-        Err(pem::Error::MissingSectionEnd { .. }) => "it is not valid PEM: its end is missing",
-        Err(_) => "it is not valid PEM",
-    };
-    Err(unreadable(what, source, &why))
+        Ok(_) => Err(NO_SECTION),
+        Err(pem::Error::MissingSectionEnd { .. }) => Err("it is not valid PEM: its end is missing"),
+        Err(_) => Err(NOT_PEM),
+    }
 }
 
 /// Reads a source, and removes stray bytes and white space that would make the PEM reader skip a

@@ -15,6 +15,7 @@ use super::socket::OwnSocket;
 use super::tls::{Tls, TlsSession};
 use super::validity::Validity;
 use crate::base::options::KEEPALIVES;
+use crate::base::passing::retry_when_ready;
 
 /// Limits how long a connection is idle before TCP sends keepalive probes: at most half of this
 /// time, unless the user has set a keepalive time. Firewalls and NAT devices forget connections
@@ -38,6 +39,7 @@ pub(crate) struct Stream {
     /// `None` unless the connection uses TCP.
     keepalive: Option<Keepalive>,
     layer: Layer,
+    ends_with_reset: Cell<bool>,
 }
 
 /// When the system closes a silent TCP connection.
@@ -82,6 +84,7 @@ impl Stream {
             keepalive: tcp
                 .then(|| Keepalive { patience: Cell::default(), chosen: options.keepalive }),
             layer: tls.map_or(Layer::Plain, |tls| Layer::Tls(Box::new(tls))),
+            ends_with_reset: Cell::new(false),
         };
         if let Some(patience) = &options.keepalive {
             stream.tune(*patience);
@@ -97,6 +100,13 @@ impl Stream {
         }
     }
 
+    /// Lets a TCP connection end with a reset when its socket is dropped. An orderly close would
+    /// block the local port for a minute.
+    pub(crate) fn end_with_reset(&self) {
+        let is_tcp = self.keepalive.is_some();
+        self.ends_with_reset.set(is_tcp && self.socket.set_linger(Some(Duration::ZERO)).is_ok());
+    }
+
     /// The socket. It stays open while a clone of it exists.
     pub(super) fn socket(&self) -> Arc<OwnSocket> {
         self.socket.clone()
@@ -110,6 +120,7 @@ impl Stream {
             connected: true,
             keepalive: None,
             layer: Layer::Local(session),
+            ends_with_reset: Cell::new(false),
         })
     }
 
@@ -199,7 +210,9 @@ impl Transport for Stream {
         {
             tls.farewell(&mut NoSigpipe(&self.socket));
         }
-        let _ = self.socket.shutdown(Shutdown::Both);
+        if !self.ends_with_reset.get() {
+            let _ = self.socket.shutdown(Shutdown::Both);
+        }
         self.layer = Layer::Plain;
     }
 }
@@ -209,13 +222,13 @@ struct NoSigpipe<'a>(&'a Socket);
 
 impl Read for NoSigpipe<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer)
+        self.0.read(buffer).map_err(retry_when_ready)
     }
 }
 
 impl Write for NoSigpipe<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.send_with_flags(bytes, libc::MSG_NOSIGNAL)
+        self.0.send_with_flags(bytes, libc::MSG_NOSIGNAL).map_err(retry_when_ready)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -224,10 +237,10 @@ impl Write for NoSigpipe<'_> {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 
-    #[cfg(target_os = "linux")]
     fn connect(keepalive: Option<Duration>) -> Stream {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let at = listener.local_addr().unwrap();
@@ -235,7 +248,6 @@ mod tests {
         Stream::connect(&address, &StreamOptions { tls: None, keepalive }).unwrap()
     }
 
-    #[cfg(target_os = "linux")]
     fn gives_up_after(socket: &Socket, patience: Duration) {
         assert!(socket.keepalive().unwrap());
         assert_eq!(socket.tcp_user_timeout().unwrap(), Some(patience));
@@ -247,7 +259,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn the_system_gives_up_a_silent_peer_after_the_set_time() {
         let stream = connect(None);
         for seconds in [20, 11, 4] {
@@ -258,7 +269,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn the_keepalive_of_the_user_takes_precedence() {
         for seconds in [4, 90, 12 * 3600] {
             let patience = Duration::from_secs(seconds);

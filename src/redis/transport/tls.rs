@@ -13,7 +13,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use super::basic_constraints::denies_being_ca;
-use super::pem::{self, certificates, directory, unreadable};
+use super::pem::{self, authorities, directory, unreadable};
 use super::system_roots;
 pub(crate) use super::tls_fault::tls_error_text;
 use super::tls_files::TlsFiles;
@@ -24,7 +24,7 @@ use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::TlsOptions;
-use crate::base::pem_source::PemSource;
+use crate::base::pem_source::{PemSource, may_be_key};
 
 /// The TLS configuration of a client. Clones share it.
 #[derive(Clone)]
@@ -131,10 +131,8 @@ impl fmt::Debug for Tls {
 /// Checks that a certificate can be issued for this name.
 pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>> {
     ServerName::try_from(name.to_owned()).map_err(|_| {
-        Error::new(
-            Status::Invalid,
-            format!("{name:?} is not a valid server name for a certificate"),
-        )
+        let shown = if may_be_key(name) { "PEM text".to_owned() } else { format!("{name:?}") };
+        Error::new(Status::Invalid, format!("{shown} is not a valid server name for a certificate"))
     })
 }
 
@@ -153,7 +151,7 @@ fn roots(ca: Option<&PemSource>) -> Result<(RootCertStore, Vec<CertificateDer<'s
     };
     let found = match source {
         PemSource::File(path) if path.is_dir() => directory(path)?,
-        _ => certificates(source)?,
+        _ => authorities(source)?,
     };
     for certificate in &found {
         let anchor = webpki::anchor_from_trusted_cert(certificate)

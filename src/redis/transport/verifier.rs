@@ -1,4 +1,5 @@
-//! Checks a server's certificate: a trusted CA has signed it, or it is itself in `tls_ca_file`.
+//! Checks a server's certificate: a trusted CA has signed it, or it is itself in `tls_ca_file`,
+//! perhaps as a renewal with the same key.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -6,6 +7,8 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+use super::basic_constraints::denies_being_ca;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
@@ -24,6 +27,45 @@ impl Verifier {
     ) -> Self {
         Self { roots, listed, algorithms }
     }
+
+    /// Checks all but the issuer of a certificate.
+    fn verify_alone(
+        &self,
+        certificate: &ParsedCertificate<'_>,
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        // Name no possible issuer: one with the same name and another key would be a fault.
+        let none = RootCertStore::empty();
+        match verify_server_cert_signed_by_trust_anchor(
+            certificate,
+            &none,
+            &[],
+            now,
+            self.algorithms.all,
+        ) {
+            Err(Error::InvalidCertificate(fault)) if lacks_only_an_issuer(&fault) => {}
+            verdict => verdict?,
+        }
+        verify_server_name(certificate, name)
+    }
+
+    /// Whether a listed certificate with `CA:FALSE` has the same key, and is valid for this server.
+    /// That trusts nobody new: the key's owner could show the listed certificate itself.
+    fn lists_key_of(
+        &self,
+        shown: &ParsedCertificate<'_>,
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> bool {
+        let key = shown.subject_public_key_info();
+        let fits = |listed: ParsedCertificate<'_>| {
+            listed.subject_public_key_info() == key && self.verify_alone(&listed, name, now).is_ok()
+        };
+        self.listed
+            .iter()
+            .any(|one| ParsedCertificate::try_from(one).is_ok_and(fits) && denies_being_ca(one))
+    }
 }
 
 impl ServerCertVerifier for Verifier {
@@ -36,25 +78,18 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(own)?;
-        let verify = |roots, chain| {
+        if self.listed.iter().any(|one| one == own) || self.lists_key_of(&parsed, name, now) {
+            self.verify_alone(&parsed, name, now)?;
+        } else {
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
-                roots,
+                &self.roots,
                 chain,
                 now,
                 self.algorithms.all,
-            )
-        };
-        if self.listed.iter().any(|one| one == own) {
-            // Name no possible issuer: one with the same name and another key would be a fault.
-            match verify(&RootCertStore::empty(), &[]) {
-                Err(Error::InvalidCertificate(fault)) if lacks_only_an_issuer(&fault) => {}
-                verdict => verdict?,
-            }
-        } else {
-            verify(&self.roots, chain)?;
+            )?;
+            verify_server_name(&parsed, name)?;
         }
-        verify_server_name(&parsed, name)?;
         Ok(ServerCertVerified::assertion())
     }
 

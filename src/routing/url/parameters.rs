@@ -1,5 +1,4 @@
-//! The parameters that every kind of URL can have: client options, and those of redis-py and
-//! go-redis.
+//! The parameters that every kind of URL can have: client options, and those of other clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +7,7 @@ use percent_encoding::percent_decode_str;
 
 use super::error::{invalid, twice, unknown};
 use super::scheme::Kind;
-use super::{go_redis, tls};
+use super::{go_redis, platforms, tls};
 use crate::base::error::Result;
 use crate::base::options::{ClientOptions, MAX_SPAN};
 use crate::redis::resp::Login;
@@ -82,11 +81,14 @@ impl Parameters {
             let is_of_tls = tls::names().any(|its| its == name);
             if OPTIONS.contains(&name)
                 || go_redis::TIMEOUTS.contains(&name)
+                || platforms::TLS_SWITCHES.contains(&name)
                 || login.contains(&name)
             {
                 taken.add(name, value)?;
             } else if OF_ONE_KIND.contains(&name) || LOGIN.contains(&name) || is_of_tls {
                 kept.push(pair);
+            } else if platforms::IGNORED.contains(&name) {
+                platforms::check_ignored(value)?;
             } else if !IGNORED.contains(&name) && !go_redis::IGNORED.contains(&name) {
                 return Err(unknown(if may_be_password { "" } else { pair }));
             }
@@ -127,6 +129,16 @@ impl Parameters {
         let read = |value: &str| Duration::try_from_secs_f64(value.parse().ok()?).ok();
         let wrong = || invalid(format!("{name} in the URL is not a number of seconds"));
         self.get(name).map(|value| read(value).ok_or_else(wrong)).transpose()
+    }
+
+    pub(super) fn check_tls_switches(&self, scheme_has_tls: bool) -> Result<()> {
+        for name in platforms::TLS_SWITCHES {
+            // An empty value counts here, because a bare `?ssl` may be meant to turn TLS on.
+            if let Some(value) = self.0.get(name) {
+                platforms::check_tls_switch(name, value, scheme_has_tls)?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn set_options(&self, options: &mut ClientOptions) -> Result<()> {
@@ -211,7 +223,8 @@ mod tests {
         let listed = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
 
         let own = OPTIONS.into_iter().chain(LOGIN).chain(OF_ONE_KIND);
-        let known = own.chain(go_redis::TIMEOUTS).chain(tls::names());
+        let known =
+            own.chain(go_redis::TIMEOUTS).chain(tls::names()).chain(platforms::TLS_SWITCHES);
         assert_eq!(BTreeSet::from_iter(listed), BTreeSet::from_iter(known));
     }
 

@@ -171,10 +171,14 @@ fn verifies(given: &TlsParameter) -> Result<bool> {
 }
 
 fn is_yes(given: &TlsParameter) -> Result<bool> {
-    match given.value.to_ascii_lowercase().as_str() {
+    yes_or_no(given.name, &given.value)
+}
+
+pub(super) fn yes_or_no(name: &str, value: &str) -> Result<bool> {
+    match value.to_ascii_lowercase().as_str() {
         "yes" | "true" | "1" => Ok(true),
         "no" | "false" | "0" => Ok(false),
-        _ => Err(invalid(format!("{} in the URL has to be yes or no", given.name))),
+        _ => Err(invalid(format!("{name} in the URL has to be yes or no"))),
     }
 }
 

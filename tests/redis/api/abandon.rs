@@ -188,6 +188,7 @@ fn abandoning_a_lost_hold_removes_the_event_of_its_loss() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn abandoning_cancels_an_acquire_that_blocks_another_thread() {
     for_each_kind(&LockOptions::new(), |pair| {
         pair.rival.acquire(Wait::For(LONG)).unwrap();

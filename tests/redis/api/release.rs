@@ -1,6 +1,7 @@
 //! What a release reports if the lock was lost before it, and how long it takes to find out.
 
 mod holds;
+mod stalls;
 
 use std::time::{Duration, Instant};
 
@@ -270,6 +271,7 @@ fn closing_a_lock_does_not_wait() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn a_release_of_a_lost_lock_never_succeeds() {
     together(&[
         a_release_without_an_answer_reports_a_loss,
@@ -280,6 +282,7 @@ fn a_release_of_a_lost_lock_never_succeeds() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn release_wait_reports_a_loss_if_the_server_dies() {
     let mut server = Server::start();
     let lock = lone_lock(&server.url(), "jobs");

@@ -393,6 +393,7 @@ fn a_closed_lock_has_no_events() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn closing_the_event_queue_ends_a_wait_for_events() {
     let client = Client::new("unix:///nowhere", ClientOptions::new()).unwrap();
     std::thread::scope(|scope| {

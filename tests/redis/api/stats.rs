@@ -111,6 +111,7 @@ fn acquires_and_new_connections_are_counted() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn failed_acquires_are_counted_by_their_reason() {
     with_each_kind_of_client(|server, client| {
         let holder = lone_lock(&server.url(), "busy");
@@ -183,6 +184,7 @@ fn calls_that_are_refused_at_once_are_not_counted() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn a_grant_after_a_crash_is_no_hand_over() {
     with_each_kind_of_client(|server, client| {
         let lock = warm(&client, "passed");
@@ -204,6 +206,7 @@ fn a_grant_after_a_crash_is_no_hand_over() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn hand_overs_within_one_client_are_counted() {
     with_each_kind_of_client(|server, client| {
         let (first, second) = (warm(&client, "among"), lock(&client, "among"));
@@ -325,6 +328,7 @@ fn an_acquire_without_a_server_counts_as_failed() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn held_and_waiting_locks_can_be_read_at_any_time() {
     with_each_kind_of_client(|server, client| {
         let holder = lone_lock(&server.url(), "gauged");
@@ -355,6 +359,7 @@ fn held_and_waiting_locks_can_be_read_at_any_time() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn closing_a_waiting_lock_counts_as_cancelled() {
     with_each_kind_of_client(|server, client| {
         let holder = lone_lock(&server.url(), "closed");

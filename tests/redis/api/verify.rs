@@ -110,6 +110,7 @@ fn a_lost_lock_reports_its_loss_until_the_release() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn a_loss_ends_a_verification() {
     let server = Server::start();
     let own = client(&server.url());

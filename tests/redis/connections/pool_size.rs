@@ -32,8 +32,36 @@ fn a_pool_that_is_too_small_is_logged_once() {
         };
         assert_eq!(hints_after(10, SIZE).len(), 0);
         assert_eq!(hints_after(1, 50).len(), 0, "no pool saves the first connections");
-        assert_eq!(hints_after(3, 50), [Level::Info]);
+        assert_eq!(hints_after(2, 50), [Level::Info]);
+        assert_eq!(hints_after(10, 50), [Level::Info, Level::Warn]);
     });
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn only_under_heavy_churn_do_surplus_connections_end_without_blocking_a_port() {
+    const TIME_WAIT: &str = "06";
+    let server = Server::start();
+    let client = crate::client(&server.tcp_url());
+    let kept = 8 * server.connections_per_member();
+    let blocked_after = |rounds| {
+        let locks: Vec<_> = (0..50).map(|at| lock(&client, &format!("job{at}"))).collect();
+        for _ in 0..rounds {
+            for lock in &locks {
+                lock.acquire(Wait::For(LONG)).unwrap();
+            }
+            for lock in &locks {
+                lock.release().unwrap();
+            }
+        }
+        assert!(wait_until(LONG, || tcp_connections(&server) == kept));
+        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        sockets.matches(&format!(":{:04X} {TIME_WAIT} ", server.port())).count()
+    };
+    assert!(blocked_after(1) > 20, "a quiet client closes in order");
+    let before = blocked_after(10);
+    // Without resets these rounds would block 420 ports. The list is no snapshot, so it varies.
+    assert!(blocked_after(10) < before + 100);
 }
 
 /// The test's own connections use the unix socket.

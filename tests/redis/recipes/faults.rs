@@ -224,3 +224,39 @@ fn a_paused_holder_of_a_permit_delays_no_other_permit() {
     permit.try_acquire().unwrap();
     assert_eq!(permit.slot(), Some(1));
 }
+
+#[test]
+fn a_composite_can_be_acquired_as_soon_as_it_says_that_it_is_not_held() {
+    let server = Server::start();
+    let client = client(&server.url());
+    let options = portalock::LockOptions::new;
+    // The keep-alive thread tells the composite only after all parts, so many leave time to act.
+    let names = (0..64).map(|number| (format!("name-{number}"), Mode::Exclusive));
+    let mut all = options();
+    all.take(64).unwrap();
+    for lock in [client.semaphore("gpu", 64, all), client.lock_set(names, options())] {
+        let lock = held(lock);
+        let mut operator = server.connection();
+        for _ in 0..20 {
+            // Do not wait for the reply, or the keep-alive thread would have told the composite.
+            operator.send_packed_command(b"CLIENT KILL TYPE pubsub\r\n").unwrap();
+            let until = Instant::now() + LONG;
+            while lock.is_held() && Instant::now() < until {
+                std::thread::sleep(std::time::Duration::from_micros(20));
+            }
+            lock.acquire(Wait::For(LONG)).unwrap();
+        }
+        lock.release().unwrap();
+    }
+}
+
+#[test]
+fn a_plain_lock_that_outlasts_its_client_keeps_no_connection_of_a_semaphore() {
+    let server = Server::start();
+    let client = client(&server.tcp_url());
+    let plain = held(Ok(lock(&client, "plain")));
+    drop(held(Ok(semaphore(&client, "gpu", 1))));
+    drop(client);
+    let open = || server.clients().iter().filter(|line| line.contains(" addr=127.")).count();
+    assert!(wait_until(LONG, || open() == server.connections_per_member()) && plain.is_held());
+}

@@ -5,7 +5,6 @@ use std::process::Command;
 
 use portalock::{LossReason, Status};
 
-use crate::support::features::{Feature, has};
 use crate::support::locks::watch;
 use crate::support::{Server, wait_until};
 use crate::{LONG, checked_lock, client, lock, lone_lock, ms, status, wait};
@@ -137,12 +136,12 @@ fn the_documented_commands_show_a_held_lock() {
 #[test]
 fn idle_connections_close_and_those_with_a_lock_stay() {
     let server = Server::start();
-    let each = if has(Feature::Resp3) { 1 } else { 2 };
+    let each = server.connections_per_member();
     let open = || server.clients().iter().filter(|line| line.contains(" addr=127.")).count();
     for is_shared in [false, true] {
         let mut options = portalock::ClientOptions::new();
         options.shared_connection(is_shared).idle_timeout(ms(100)).unwrap();
-        let url = format!("redis://127.0.0.1:{}", server.port());
+        let url = server.tcp_url();
         let [held, idle] = ["held", "idle"]
             .map(|name| lock(&portalock::Client::new(&url, options.clone()).unwrap(), name));
         held.acquire(wait(20_000)).unwrap();

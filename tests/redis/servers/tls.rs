@@ -1,6 +1,8 @@
 //! Locks over TLS, with certificates that the tests make.
 
 mod files;
+mod mangled;
+mod passing_faults;
 mod texts;
 
 use std::io::Write;
@@ -459,6 +461,34 @@ fn a_listed_certificate_vouches_for_others_unless_it_says_that_it_is_no_ca() {
         } else {
             assert!(refusal(&client).contains("not a CA certificate"));
         }
+    }
+}
+
+#[test]
+fn a_renewal_with_the_listed_key_is_accepted_if_both_are_valid_for_the_server() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let [key, other_key] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+    let issue = |file: &str, (key, name, until): (&rcgen::KeyPair, &str, i32)| {
+        let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.not_after = date_time_ymd(until, 1, 1);
+        let files = (authority.file(file), authority.file(&format!("{file}.key")));
+        std::fs::write(&files.0, params.self_signed(key).unwrap().pem()).unwrap();
+        std::fs::write(&files.1, key.serialize_pem()).unwrap();
+        files
+    };
+    let ping = |listed, shown| {
+        let secure = Secure::showing(&authority, &issue("shown", shown), "no");
+        let client = secure.client(|options| _ = options.tls_ca_file(issue("listed", listed).0));
+        client.ping(LONG).map(drop).map_err(|error| error.status())
+    };
+    let good = (&key, "127.0.0.1", 4000);
+    assert_eq!(ping(good, (&key, "127.0.0.1", 4001)), Ok(()));
+    for bad in
+        [(&other_key, "127.0.0.1", 4000), (&key, "127.0.0.9", 4000), (&key, "127.0.0.1", 2021)]
+    {
+        assert_eq!([ping(good, bad), ping(bad, good)], [Err(Status::Tls); 2], "{bad:?}");
     }
 }
 

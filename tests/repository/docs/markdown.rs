@@ -118,20 +118,6 @@ impl Page {
         code.collect()
     }
 
-    /// The text without code and without the targets of links.
-    pub fn prose(&self) -> String {
-        let (mut prose, mut is_code) = (String::new(), false);
-        for (event, _) in self.events() {
-            match event {
-                Event::Start(Tag::CodeBlock(_)) => is_code = true,
-                Event::End(TagEnd::CodeBlock) => is_code = false,
-                Event::Text(text) if !is_code => prose.push_str(&text),
-                _ => prose.push(' '),
-            }
-        }
-        prose
-    }
-
     /// The anchors that GitHub makes from the headings.
     pub fn anchors(&self) -> Vec<String> {
         let mut anchors = Vec::new();

@@ -165,7 +165,7 @@ fn the_scout_of_a_reader_leaves_a_frozen_reader_alone() {
     plan.roles[1].pace = Some(Pace { every: SECOND, cancel_after: Some(20 * MS) });
     let mut world = World::new(plan);
     world.run_until(20 * SECOND);
-    assert!(world.parts.iter().any(|part| part.machine.settings().mission.is_some()));
+    assert!(world.parts.iter().any(|part| part.machine.settings().scout_task.is_some()));
     assert_eq!((world.judge.violation, world.reaps), (None, Vec::new()));
 }
 

@@ -24,6 +24,7 @@ use crate::agenda::{MS, Moment, SECOND};
 use crate::effort::{sample_of, share_of};
 use crate::runs::setting;
 use crate::scripts::{CacheFault, Engine};
+use crate::trace::repeated_seed;
 
 const SEEDS: u64 = 150;
 const WORK: Moment = 200 * MS;
@@ -52,7 +53,7 @@ fn in_use(world: &World, time: Range<Moment>) -> f64 {
 fn recipes_keep_their_promises() {
     let all = 1..=setting("PORTALOCK_SIM_RECIPES").unwrap_or(share_of(SEEDS));
     let (mut grants, mut refusals, mut violations) = (0, 0, Vec::new());
-    for seed in setting("PORTALOCK_SIM_SEED").map_or(all, |seed| seed..=seed) {
+    for seed in repeated_seed().map_or(all, |seed| seed..=seed) {
         let world = World::new(Plan::draw(seed)).run();
         world.trace(|| format!("{:?}", world.plan));
         grants += world.judge.grants.len();
@@ -60,7 +61,7 @@ fn recipes_keep_their_promises() {
         violations.extend(world.judge.violation.map(|what| format!("seed {seed}: {what}")));
     }
     assert!(violations.is_empty(), "{violations:#?}");
-    assert!(grants > 0 && refusals > 0 || setting("PORTALOCK_SIM_SEED").is_some());
+    assert!(grants > 0 && refusals > 0 || repeated_seed().is_some());
 }
 
 #[test]
@@ -181,7 +182,7 @@ fn free_permits_do_not_stay_with_any_number_of_dead_waiters() {
     for (seed, ((dead, processes), (reconnects, holders_die))) in
         sample_of((0..).zip(crowds.chain([((1_000, 200), (false, true))])))
     {
-        if setting("PORTALOCK_SIM_SEED").is_some_and(|traced| traced != seed) {
+        if repeated_seed().is_some_and(|traced| traced != seed) {
             continue;
         }
         let once = |host, starts| Role { starts, think: 1 << 50, ..Role::busy(host, 2, MS) };

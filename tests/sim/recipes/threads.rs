@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use portalock::protocol::Mode;
 use portalock::simulation::{
-    Action, Blueprint, CompositeMachine, ConnectionId, Errand, HeldParts, HoldId, HoldStatus,
-    Inquiry, Job, Machine, Occasion, Outcome, Parts, Release, Settings, WaitStatus,
+    Action, Blueprint, CompositeMachine, ConnectionId, HeldParts, HoldId, HoldStatus, Inquiry, Job,
+    Machine, Outcome, Parts, Release, ScoutReason, ScoutTarget, Settings, WaitStatus,
     cancelled_error, mode_of, pause_error,
 };
 use portalock::{Error, Loss, Result, Wait};
@@ -121,8 +121,8 @@ impl World {
                 continue;
             };
             assert!(outcome.is_err(), "a scout has got the lock");
-            let mission = self.parts[part].machine.settings().mission.as_ref().unwrap();
-            self.hosts[host].scouts.note_end(mission);
+            let task = self.parts[part].machine.settings().scout_task.as_ref().unwrap();
+            self.hosts[host].scouts.note_end(task);
         }
     }
 
@@ -402,15 +402,15 @@ impl Parts for Program<'_> {
         });
     }
 
-    fn errand(&self, part: usize) -> Option<Errand> {
+    fn scout_target(&self, part: usize) -> Option<ScoutTarget> {
         let (settings, mode) = self.settings(part);
-        Some(settings.errand(mode))
+        Some(settings.scout_target(mode))
     }
 
-    fn take_errands(&mut self, failure: &Error) -> Vec<Errand> {
+    fn take_scout_targets(&mut self, failure: &Error) -> Vec<ScoutTarget> {
         let World { threads, parts, .. } = &mut *self.world;
         let built = threads[self.thread].parts.values();
-        built.filter_map(|part| parts[*part].machine.take_errand(failure)).collect()
+        built.filter_map(|part| parts[*part].machine.take_scout_target(failure)).collect()
     }
 
     fn are_scouts_out(&mut self, semaphore: &str) -> bool {
@@ -419,12 +419,12 @@ impl Parts for Program<'_> {
         self.world.hosts[host].scouts.are_out(semaphore, waker)
     }
 
-    fn send_scouts(&mut self, errands: Vec<Errand>, occasion: Occasion) {
+    fn send_scouts(&mut self, targets: Vec<ScoutTarget>, reason: ScoutReason) {
         let host = self.world.plan.roles[self.thread].host;
         let now = self.now();
-        for mission in self.world.hosts[host].scouts.ask(errands, occasion, now) {
-            let mode = mission.errand.mode;
-            let settings = Settings::of_scout(Arc::new(mission), span(2 * SESSION));
+        for task in self.world.hosts[host].scouts.ask(targets, reason, now) {
+            let mode = task.target.mode;
+            let settings = Settings::of_scout(Arc::new(task), span(2 * SESSION));
             let part = self.world.parts.len();
             self.world.parts.push(Part::new(self.thread, settings, mode));
             let job = self.world.begin_acquire(part, Wait::Forever).unwrap();

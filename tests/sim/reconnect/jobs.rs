@@ -148,6 +148,9 @@ impl World {
             }
             Doing::Hesitating { until } if until <= now || is_over => return self.give_up(actor),
             Doing::Holding { until, .. } if until <= now || is_over => {
+                if self.plan.has_unanswered_releases && !is_over && self.dice.one_in(2) {
+                    self.lose_at_release(actor);
+                }
                 let how = self.way_to_release();
                 return self.release(actor, how);
             }
@@ -172,6 +175,10 @@ impl World {
             1 | 2 => Wait::For(span(self.dice.skewed(MS, SECOND))),
             _ => Wait::Forever,
         };
+        self.acquire(actor, mode, wait)
+    }
+
+    pub fn acquire(&mut self, actor: usize, mode: Mode, wait: Wait) -> Doing {
         self.holds += 1;
         let (hold, arrival, random) = (self.holds, self.arrival(), self.dice.word());
         self.change(actor, |machine, now| {
@@ -232,6 +239,18 @@ impl World {
         self.release(actor, Way::Abandon);
     }
 
+    /// The job is over, so the judge expects no grace. Its period has to stay.
+    fn lose_at_release(&mut self, actor: usize) {
+        if self.plan.hosts[actor / THREADS].period == 0 {
+            return;
+        }
+        let hold = self.hold_of(actor);
+        self.judge.ended(hold);
+        let may_lose = std::mem::replace(&mut self.judge.may_lose, true);
+        self.change(actor, Machine::lose_at_release);
+        self.judge.may_lose = may_lose;
+    }
+
     fn way_to_release(&mut self) -> Way {
         if !self.varies(2) {
             return Way::Plain;
@@ -240,7 +259,7 @@ impl World {
         self.dice.pick(&[Way::Nowait, Way::Confirmed, Way::Confirmed, timed, Way::FreedClient])
     }
 
-    fn release(&mut self, actor: usize, way: Way) {
+    pub fn release(&mut self, actor: usize, way: Way) {
         let (now, hold, clock) = (self.now, self.hold_of(actor), self.time(actor).instant);
         self.trace(|| format!("actor {actor} releases hold {hold}: {way:?}"));
         let how = match way {
@@ -300,8 +319,19 @@ impl World {
     /// Nobody holds in the pause of a master to which no holder has returned. "Locked" would make a
     /// program skip its job.
     fn judge_refusal(&mut self, actor: usize) {
-        // Other faults have to show by the promise that they break.
-        if self.plan.slip.is_some() && self.plan.mutant() != Some(Mutant::RefuseUndecided) {
+        // Other faults have to show by the promise that they break. `InheritWithoutOverload` breaks
+        // none, so its runs are judged in full.
+        let is_judged = matches!(
+            self.plan.mutant(),
+            Some(
+                Mutant::RefuseUndecided
+                    | Mutant::RefuseUnanswered
+                    | Mutant::AnnounceEndedReturn
+                    | Mutant::HeirForgetsPause
+                    | Mutant::InheritWithoutOverload
+            )
+        );
+        if self.plan.slip.is_some() && !is_judged {
             return;
         }
         let Thread { answered_by, attempt, .. } = *self.thread(actor);
@@ -398,7 +428,7 @@ impl World {
 
 /// How a program ends its hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+pub enum Way {
     Plain,
     Abandon,
     Nowait,

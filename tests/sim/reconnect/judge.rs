@@ -26,7 +26,7 @@ struct Belief {
 
 pub struct Judge {
     weather: Weather,
-    may_lose: bool,
+    pub may_lose: bool,
     hold_limit: Moment,
     pub violation: Option<String>,
     /// By the number of the attempt.

@@ -5,7 +5,7 @@
 //! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their
 //!   [`jobs`].
 //! * [`judge`], [`periods`], [`operator`]: the checks. [`maintenance`], [`max_pause`]: planned
-//!   failovers, step by step.
+//!   failovers, step by step. [`races`]: coincidences that random runs seldom have.
 
 mod jobs;
 mod judge;
@@ -16,6 +16,7 @@ mod operator;
 mod periods;
 mod plan;
 mod programs;
+mod races;
 mod scenes;
 mod sentinels;
 mod world;
@@ -31,6 +32,7 @@ use self::scenes::Scene;
 use self::world::World;
 use crate::effort::share_of;
 use crate::runs::setting;
+use crate::trace::repeated_seed;
 
 const SEEDS: u64 = 200;
 
@@ -63,7 +65,7 @@ fn must_hold(draw: Draw, first: u64, goes_on: impl Fn(u64) -> bool) -> [u64; 4] 
 
 /// Runs the usual seeds, and returns their counts. `None` if the user has asked for one seed.
 fn usual_seeds_hold(draw: Draw) -> Option<[u64; 4]> {
-    let Some(seed) = setting("PORTALOCK_SIM_SEED") else {
+    let Some(seed) = repeated_seed() else {
         return Some(must_hold(draw, 1, |seed| seed <= share_of(SEEDS)));
     };
     must_hold(draw, seed, |its| its == seed);
@@ -84,9 +86,19 @@ fn periods_keep_their_promises() {
     assert!(jobs > 5 * seeds && unused > 2 * seeds, "{jobs} jobs, {unused} unused periods");
 }
 
+#[test]
+fn a_period_outlasts_the_loss_at_an_unanswered_release() {
+    let draw: Draw = |seed, faults, slip| Plan {
+        has_unanswered_releases: true,
+        ..Plan::varied(seed, faults, slip)
+    };
+    let [_, losses, jobs, _] = must_hold(draw, 1, |seed| seed <= share_of(SEEDS / 2));
+    assert!(losses > jobs / 4, "{losses} losses, {jobs} jobs");
+}
+
 /// These worlds have too few requests for an overload, so they would seldom have heirs.
-fn with_heirs(seed: u64, faults: Option<&[Fault]>, _: Option<Slip>) -> Plan {
-    Plan::varied(seed, faults, Some(Slip::Client(Mutant::InheritWithoutOverload)))
+fn with_heirs(seed: u64, faults: Option<&[Fault]>, slip: Option<Slip>) -> Plan {
+    Plan::varied(seed, faults, slip.or(Some(Slip::Client(Mutant::InheritWithoutOverload))))
 }
 
 #[test]
@@ -94,11 +106,21 @@ fn heirs_keep_the_promises_of_reservations_and_periods() {
     must_hold(with_heirs, 1, |seed| seed <= share_of(SEEDS / 2));
 }
 
+/// Runs a seed that was chosen for a rare event. A change of the protocol can take that event out
+/// of the run. So the seed also has to show `mutant`, by a violation with the text `harm`.
+fn chosen_seed_holds(draw: Draw, seed: u64, faults: &[Fault], mutant: Mutant, harm: &str) {
+    let violation = |slip| World::run(draw(seed, Some(faults), slip)).judge.violation;
+    assert_eq!(violation(None), None, "seed {seed}");
+    let is_shown = violation(Some(Slip::Client(mutant))).is_some_and(|what| what.contains(harm));
+    assert!(is_shown, "seed {seed} is stale: choose one that shows {mutant:?}");
+}
+
 /// In this seed an heir takes over a membership during a new master's pause, and a try then queues
 /// behind the heir.
 #[test]
-fn a_try_behind_an_heir_is_not_refused_in_a_pause() {
-    must_hold(with_heirs, 435, |seed| seed == 435);
+fn a_try_behind_an_heir_hears_of_the_pause() {
+    let faults = [Fault::Restart, Fault::Crash];
+    chosen_seed_holds(with_heirs, 219, &faults, Mutant::HeirForgetsPause, "is refused");
 }
 
 #[test]
@@ -113,26 +135,9 @@ fn a_hold_ends_at_its_time_limit_and_has_its_grace() {
 }
 
 #[test]
-fn a_try_to_return_does_not_confirm_a_release() {
-    must_hold(Plan::varied, 279, |seed| seed == 279);
-}
-
-#[test]
-fn a_try_that_ends_before_the_verdict_on_its_claim_is_not_refused() {
-    must_hold(Plan::draw, 1_263, |seed| seed == 1_263);
-}
-
-#[test]
-fn a_hold_that_ends_during_its_return_refuses_no_try() {
-    for only in [1_421, 3_220] {
-        must_hold(Plan::draw, only, |seed| seed == only);
-    }
-}
-
-#[test]
-fn a_waiter_notices_two_holders_in_a_row_that_leave_periods_behind() {
-    for only in [375, 941, 1_581, 1_822] {
-        must_hold(Plan::varied, only, |seed| seed == only);
+fn a_waiter_notices_holders_that_leave_periods_behind() {
+    for seed in [124, 154] {
+        chosen_seed_holds(Plan::varied, seed, &[], Mutant::LeaveWithoutEvent, "lies free");
     }
 }
 

@@ -109,6 +109,8 @@ pub struct Plan {
     pub is_varied: bool,
     /// `hold_at_most` of all programs. Zero for none.
     pub hold_limit: Moment,
+    /// Whether the check before the release of a hold with a period often gets no answer in time.
+    pub has_unanswered_releases: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -239,6 +241,7 @@ impl Plan {
             dice,
             is_varied: false,
             hold_limit: 0,
+            has_unanswered_releases: false,
         };
         if plan.faults.contains(&FalselyFixed) {
             plan.is_fixed = true;

@@ -15,8 +15,8 @@ use crate::clock::Clock;
 use crate::dice::Dice;
 use crate::network::{Conn, Network};
 use crate::node::Shift;
-use crate::runs::setting;
 use crate::socket::Plug;
+use crate::trace::repeated_seed;
 
 /// By this time after the last failure all acquires must have ended.
 const AFTERMATH: Moment = 120 * SECOND;
@@ -65,7 +65,7 @@ impl World {
             holds: 0,
             owners: BTreeMap::new(),
             network: Network::new(plan.hosts.len(), dice.seed()),
-            is_traced: setting("PORTALOCK_SIM_SEED").is_some(),
+            is_traced: repeated_seed().is_some(),
             has_asked: false,
             failed_at: 0,
             next_fault: SECOND,
@@ -154,7 +154,7 @@ impl World {
     }
 
     /// Ends connections at the server.
-    fn sever(&mut self, which: impl Fn(&Conn) -> bool, tells: bool) {
+    pub fn sever(&mut self, which: impl Fn(&Conn) -> bool, tells: bool) {
         let told_at = tells.then_some(self.now + self.plan.latency.1);
         self.network.sever(&mut self.masters, which, told_at);
     }

@@ -12,6 +12,10 @@ module Portalock
   # A job that its limit does not let run yet is usually *put off*: parked or enqueued again, to run later. Only jobs on
   # Sidekiq are parked. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
   #
+  # Outside Sidekiq, the class attribute +portalock_keep_data+ says what the queue stores for a job that is put off.
+  # With true, the job goes back as it was delivered. That stores in clear whatever an adapter or wrapper has decrypted,
+  # so such a class needs false. With false, the job is serialized anew. With nil, the default, the gem guesses.
+  #
   # @example
   #   class ImportJob < ApplicationJob
   #     portalock_limit to: 2, key: ->(account) { account }
@@ -19,7 +23,10 @@ module Portalock
   module ActiveJobLimit
     extend ActiveSupport::Concern
 
-    included { class_attribute :portalock_job_limits, instance_writer: false, instance_predicate: false, default: [] }
+    included do
+      class_attribute :portalock_job_limits, instance_writer: false, instance_predicate: false, default: []
+      class_attribute :portalock_keep_data, instance_accessor: false, instance_predicate: false
+    end
 
     # The methods of a job class.
     module ClassMethods

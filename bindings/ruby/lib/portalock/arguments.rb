@@ -4,6 +4,8 @@ module Portalock
   # Converts Ruby arguments for the C library.
   # @api private
   module Arguments
+    # The library's default for an acquire, in milliseconds. The wait for other threads counts against it.
+    DEFAULT_TIMEOUT = 5000
     # The settings with a boolean value.
     FLAGS = %i[
       fencing fencing_clock reconnect fail_when_locked leave_early disclose linger resizable shared_connection
@@ -19,6 +21,9 @@ module Portalock
       connect_timeout keepalive session_timeout grace check_interval unavailable_timeout health_check_interval
       idle_timeout hold_at_least hold_at_most fencing_expiry
     ].freeze
+    # The texts that are meant to turn a flag on, and so need no warning.
+    YES = /\A(true|t|yes|y|on|1)\z/i
+    private_constant :YES
 
     class << self
       # @param seconds [Numeric]
@@ -44,9 +49,20 @@ module Portalock
         milliseconds(seconds)
       end
 
+      # Warns of a text such as "false" from the environment. It still turns the flag on, because programs may rely on
+      # that. The warning leaves the text out, which could be a secret from the wrong variable.
+      # @param name [Symbol]
+      # @return [Boolean]
+      def flag(name, value)
+        if value.is_a?(String) && !YES.match?(value.b)
+          Log.once([:flag, name], "#{name} is on, because every String counts as true. Pass true or false")
+        end
+        value ? true : false
+      end
+
       # @param shared [Boolean]
       def mode(shared)
-        shared ? Native::MODE_SHARED : Native::MODE_EXCLUSIVE
+        flag(:shared, shared) ? Native::MODE_SHARED : Native::MODE_EXCLUSIVE
       end
 
       # Makes a set of options, yields it, and frees it.
@@ -124,7 +140,7 @@ module Portalock
 
       def set(kind, pointer, name, value)
         value = span(name, value) if SPANS.include?(name)
-        value = value ? true : false if FLAGS.include?(name)
+        value = flag(name, value) if FLAGS.include?(name)
         values = Array(value)
         values = values.map { |word| text(word, "the #{name.to_s.tr("_", " ")}") } if TEXTS.include?(name)
         check_number(value, "the pool size", 0, 1024) if name == :pool_size

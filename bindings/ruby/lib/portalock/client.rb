@@ -7,6 +7,7 @@ module Portalock
   # After a fork, a client also works in the child, with new connections and new statistics. The child reads the
   # password file and the TLS files again, so it has to be able to read them.
   class Client
+    include Described
     include Recipes
 
     # Makes a client. Does not connect yet.
@@ -33,7 +34,8 @@ module Portalock
     #   default is the system's CAs
     # @param tls_client_certificate [Array<String>, String, nil] the PEM files of the certificate and of the private
     #   key that the client sends to a server that asks for them, or one file with both
-    # @param tls_ca_pem [String, nil] in place of tls_ca_file, the PEM text itself
+    # @param tls_ca_pem [String, nil] in place of tls_ca_file, the PEM text itself. With nil the system's CAs count,
+    #   so read a variable with +ENV.fetch+
     # @param tls_client_certificate_pem [Array<String>, String, nil] in place of tls_client_certificate, the PEM texts
     #   themselves. No error shows them
     # @param tls_server_name [String, nil] the host name or IP address that the server's certificate must
@@ -155,7 +157,8 @@ module Portalock
     end
 
     # Returns the holders and waiters of a lock: holders first, then waiters in their order. Waits for their
-    # answers.
+    # answers. If several acquires on one shared connection want the lock, those that wait behind the first are left
+    # out.
     #
     # @param name [String, Symbol] the name of the lock
     # @param timeout [Numeric] how long to wait for answers, in seconds

@@ -4,6 +4,8 @@
 module Portalock
   # The settings of the default client. {Portalock.configure} yields them.
   class Configuration
+    include Described
+
     # @return [Hash] the options of {Client#initialize}
     attr_accessor :client_options
     # @return [Hash] the defaults for the options of {Portalock.synchronize}, and of jobs
@@ -86,6 +88,7 @@ module Portalock
     def synchronize(name, permits: nil, hold: false, **options, &block)
       raise ArgumentError, "Portalock.synchronize needs a block" unless block
 
+      hold &&= Arguments.flag(:hold, hold)
       defaults = @configuration.lock_options
       lock = new_lock(name, permits, defaults.empty? ? options : defaults.merge(options))
       hold ? use(lock) { yield lock.hold } : use(lock, &block)

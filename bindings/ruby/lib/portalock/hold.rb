@@ -5,6 +5,8 @@ module Portalock
   # thread can use it, but only a block's own thread can release the hold of that block. It neither sees nor ends a
   # later hold of the same lock object.
   class Hold
+    include Described
+
     # @return [Lock]
     attr_reader :lock
 
@@ -80,6 +82,9 @@ module Portalock
     def release_unused
       end_turn { |lock| @inbox.releaser.release(lock, @number, unused: true) }
     end
+
+    # @return [String]
+    def inspect = "#<#{self.class} #{@lock.name.inspect}>"
 
     private
 

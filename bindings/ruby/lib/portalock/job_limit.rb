@@ -6,7 +6,8 @@ require_relative "jobs/job_place"
 
 module Portalock
   # Says how many jobs with the same key may run at a time, and what the other jobs do. Both Active Job and plain
-  # Sidekiq jobs use this class. A limit of N has N *places*, and each running job holds one.
+  # Sidekiq jobs use this class. A limit of N has N *places*, and each running job holds one. A *period* is the time
+  # for which +hold_at_least+ keeps a place taken, even after its job has ended.
   class JobLimit
     CONFLICTS = %i[enqueue wait discard].freeze
     OVERRUNS = %i[retry accept interrupt].freeze

@@ -11,13 +11,11 @@ module Portalock
   #
   # After a fork, the child can acquire the lock like any other process. The parent keeps its hold.
   class Lock
-    # A constant, because Ruby could handle an interrupt while it makes a new hash. It compares by identity
-    # for the same reason.
-    UNINTERRUPTED = { Object => :never }.compare_by_identity.freeze
-    # The default of the library, in milliseconds. The wait for other threads counts against it.
-    DEFAULT_TIMEOUT = 5000
+    include Acquiring
+    include Described
+
     RENEWAL = Mutex.new
-    private_constant :UNINTERRUPTED, :DEFAULT_TIMEOUT, :RENEWAL
+    private_constant :RENEWAL
 
     # @return [String]
     attr_reader :name
@@ -31,7 +29,7 @@ module Portalock
       # This reference keeps the client from being garbage collected before its locks.
       @client = client
       @settings = settings
-      @timeout = timeout == :default ? DEFAULT_TIMEOUT : Arguments.timeout(timeout)
+      @timeout = timeout == :default ? Arguments::DEFAULT_TIMEOUT : Arguments.timeout(timeout)
       make_handle
     end
 
@@ -50,6 +48,7 @@ module Portalock
     # @raise [NotHeld, Invalid] at the end of the block, if the block has released the lock, or that is closed
     # @raise [Error] as {#acquire} does; then the block is not called
     def synchronize(timeout: :default, shared: nil, hold: false)
+      hold &&= Arguments.flag(:hold, hold)
       renewed_pointer unless @handle.usable
       turn = Turn.new(@inbox.mutex, true)
       undone_at_the_end(turn) do
@@ -243,7 +242,7 @@ module Portalock
     end
 
     # Returns the holders and waiters of the lock: holders first, then waiters in their order. Waits for their
-    # answers.
+    # answers. Leaves out waiters behind the first on a shared connection.
     #
     # @param timeout [Numeric] how long to wait for answers, in seconds
     # @return [Array<Holder>]
@@ -369,129 +368,6 @@ module Portalock
       raise NotHeld, "this thread has lost the lock" if @gate.loss_of(Turn.owner)
 
       token
-    end
-
-    # Releases the lock, or cancels the acquire of the block, however the block ends. The first undo runs
-    # where no interrupt can come. The second one is for an interrupt that came before the first.
-    def undone_at_the_end(turn)
-      unfinished = true
-      begin
-        yield
-      rescue Exception => e # rubocop:disable Lint/RescueException
-        error = e
-        raise
-      ensure
-        Thread.handle_interrupt(UNINTERRUPTED) { undo(turn, error) } unless turn.kept?
-        unfinished = !turn.kept?
-        await_release(turn, error) if turn.release
-      end
-    ensure
-      # Nothing else may come before the undo: Ruby can handle another interrupt at the end of each method,
-      # and at each jump. It does not jump if this condition is true.
-      if unfinished
-        Thread.handle_interrupt(UNINTERRUPTED) { undo(turn, error || $!) unless turn.kept? } # rubocop:disable Style/SpecialGlobalVars
-        await_undo(turn) unless turn.kept?
-      end
-    end
-
-    def await_release(turn, error)
-      failure = @releaser.await(turn.release)
-      BlockEnd.report(failure, error) if failure
-    end
-
-    # Waits for the end of a cancelled attempt. If the pump was killed, a grant can still be in the event queue,
-    # and only a new pump releases that lock.
-    def await_undo(attempt)
-      return unless attempt.started? && restart_pump
-
-      attempt.await_end
-      restart_pump
-    end
-
-    # @return [Boolean] whether the pump runs
-    def restart_pump
-      @client.start_pump
-      true
-    rescue Invalid, Forked, TooManyFiles, ThreadError
-      false # The client is closed, or the process is ending. The caller has an error to raise already.
-    end
-
-    # Releases the lock, or cancels the acquire. May be called again after a signal whose default action has
-    # interrupted it: Ruby does not defer that.
-    def undo(turn, error)
-      unless turn.used?
-        return @inbox.forget(turn) unless turn.started?
-        return unless turn.to_be_undone?
-
-        @inbox.take_up(turn)
-        return abandon(turn) unless turn.granted?
-      end
-      failure = release_failure(turn)
-      turn.keep
-      BlockEnd.report(failure, error) if failure
-    ensure
-      @inbox.leave(turn)
-    end
-
-    # Runs the attempt until the lock is held. The caller has to undo the attempt if this fails.
-    def contend(turn, timeout, shared)
-      timeout = timeout == :default ? @timeout : Arguments.timeout(timeout)
-      mode = shared.nil? ? Native::MODE_NONE : Arguments.mode(shared)
-      pointer = @handle.pointer_or_null
-      @client.start_pump
-      @inbox.settle
-      left = @gate.enter(turn, timeout, impatient: @settings && @settings[:fail_when_locked])
-      # An interrupt can come at the end of each call. So the attempt itself records whether it was started.
-      failure = begin_or_start(turn, pointer, mode, left)
-      raise failure if failure
-
-      await_grant(turn) unless @inbox.take_up(turn) || turn.granted?
-      Records.granted(@name)
-    rescue Busy => e
-      raise Reentry.explain(e, @inbox), cause: e.cause
-    end
-
-    def await_grant(attempt)
-      @client.start_pump # Again, because it may have been killed meanwhile.
-      error = attempt.wait
-      raise error if error
-    end
-
-    # Starts the acquire, and waits up to 3 ms for its end. If there is a fiber scheduler it does not wait,
-    # because other fibers would have to wait too.
-    # @return [Error, nil] why it was not started
-    def begin_or_start(attempt, pointer, mode, timeout)
-      return Native.begin_acquire(pointer, mode, timeout, attempt.place) unless Fiber.current_scheduler
-
-      Native.attempt(:pl_lock_acquire_start, pointer, mode, timeout, Native::NO_CALLBACK) do |status|
-        attempt.started!(status)
-      end
-    end
-
-    # Cancels the attempt after an interrupt. If the lock is granted meanwhile, the pump releases it.
-    #
-    # The caller waits for the end of the acquire later, where interrupts are allowed. This method runs where
-    # interrupts are deferred, and a wait here would defer them for all fibers of the thread.
-    def abandon(turn)
-      ended = turn.orphan
-      return release_failure(turn) if ended && turn.granted?
-
-      @inbox.cancel(turn)
-    end
-
-    # Returns the error in place of raising it. Ruby would make the error of the block its cause, and then it
-    # could not become the cause of the error of the block.
-    def release_failure(turn)
-      pointer = @handle.pointer
-      outcome = @gate.release(turn.owner, own: true) do
-        @releaser.start(pointer, Native.pl_lock_latest_hold(pointer), unused: turn.returns_period?)
-      end
-      return outcome unless outcome&.is_a?(Release)
-
-      turn.release = outcome
-      nil
-    rescue Error => e
-      e
     end
   end
 end

@@ -2,7 +2,7 @@
 
 module Portalock
   # Keeps the arguments for the C handle of a {Lock} that consists of several ordinary locks: a semaphore's permit, a
-  # lock set, or one of the N *places* of a job limit of N. A forked child uses them again to make a handle of its own.
+  # lock set, or a place of a {JobLimit}. A forked child uses them again to make a handle of its own.
   # @api private
   class Maker
     MODES = { shared: Native::MODE_SHARED, exclusive: Native::MODE_EXCLUSIVE }.freeze

@@ -6,7 +6,8 @@ module Portalock
   # @api private
   module Records
     IN_TRANSACTION = "the lock %s is taken inside a database transaction. If it ends before the commit, the next " \
-                     "holder reads old data. Take the lock first, and open the transaction inside it"
+                     "holder reads old data. Under REPEATABLE READ, updates can be lost even if it ends after the " \
+                     "commit. Take the lock first, and open the transaction inside it"
     private_constant :IN_TRANSACTION
 
     class << self

@@ -8,6 +8,8 @@ module Portalock
   # has a {Lock#slot}. An acquire raises {Invalid} if holders have another number of permits, unless the option
   # +resizable+ is set. With the option +take+, a permit has several {Lock#slots}.
   class Semaphore
+    include Described
+
     # @api private
     def initialize(client, maker, options)
       @client = client
@@ -60,5 +62,8 @@ module Portalock
     #
     # @return [Boolean]
     def locked?(timeout: 1) = @maker.locked?(@client, timeout)
+
+    # @return [String]
+    def inspect = "#<#{self.class} #{@maker.name.inspect}>"
   end
 end

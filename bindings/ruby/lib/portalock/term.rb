@@ -4,6 +4,8 @@ module Portalock
   # The time for which a candidate leads an election, by holding the election's lock. {Recipes#campaign} yields it.
   # Thread-safe.
   class Term
+    include Described
+
     # @return [Lock] the lock of the election, which all terms of a campaign share
     attr_reader :lock
     # @return [Hold] the grant of this term, for example for its {Hold#fencing_token}
@@ -42,6 +44,9 @@ module Portalock
       end
       true
     end
+
+    # @return [String]
+    def inspect = "#<#{self.class} #{@lock.name.inspect}>"
 
     # Wakes the threads in {#wait}, so that they check again whether the lock is held.
     # @api private

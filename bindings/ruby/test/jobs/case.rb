@@ -97,6 +97,8 @@ class JobsCase < PortalockTest
     lines(verb, id).sort
   end
 
+  def await_exit(pid, **limit) = eventually("the worker's end", **limit) { !system("kill -0 #{pid} 2>/dev/null") }
+
   def await_a_start = eventually("a start") { KINDS.all? { |kind| ids("begins", kind).any? } }
 
   def await_waiters = KINDS.each { |kind| await_members(2, of: "Waiting#{kind}(#{name})") }

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::Pid;
 
+use super::proc_files;
+
 /// The most lists that one search reads. A job may have thousands of threads, or start processes
 /// faster than they are found.
 const MAX_LISTS: usize = 2_000;
@@ -45,21 +47,20 @@ pub fn descendants(root: Pid) -> Option<Vec<Pid>> {
 }
 
 fn lists_of(process: Pid) -> Vec<PathBuf> {
-    let threads = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten();
-    threads.flatten().map(|thread| thread.path().join("children")).collect()
+    let threads = proc_files::list(&format!("/proc/{process}/task"));
+    threads.iter().map(|thread| thread.join("children")).collect()
 }
 
 /// The ids in a list. A thread that has exited has none.
 fn read(list: &Path) -> Vec<Pid> {
-    let text = std::fs::read_to_string(list).unwrap_or_default();
+    let text = proc_files::text(list);
     text.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?)).collect()
 }
 
 /// Whether the id belongs to a further thread of a process. gVisor lists those too, so the process
 /// would get a signal twice.
 fn is_thread(id: Pid) -> bool {
-    let status = std::fs::read(format!("/proc/{id}/status")).unwrap_or_default();
-    let status = String::from_utf8_lossy(&status);
+    let status = proc_files::text(format!("/proc/{id}/status"));
     let process = status.lines().find_map(|line| line.strip_prefix("Tgid:"));
     process.is_some_and(|process| process.trim() != id.to_string())
 }

@@ -46,7 +46,7 @@ impl<'a> Job<'a> {
     /// # Errors
     /// The command does not exist or cannot be run, or the guard was killed.
     pub fn start(guard: &'a Guard, arguments: &Run, token: Option<u64>) -> Result<Self, Failure> {
-        guard.socket.order(Order::Start(token));
+        guard.deliver(Order::Start(token));
         loop {
             match guard.socket.next_report() {
                 Ok(Some(Report::Started(pid))) => {
@@ -102,7 +102,7 @@ impl<'a> Job<'a> {
 
     /// Whether the command is gone, even if the guard has yet to report that. Needs /proc.
     pub fn is_command_gone(&self) -> bool {
-        self.processes.command.and_then(Process::find).is_none()
+        self.processes.command.and_then(Process::find).is_none_or(|command| command.has_exited)
     }
 
     fn ended(&mut self, status: i32) -> Option<StateChange> {
@@ -199,7 +199,8 @@ impl<'a> Job<'a> {
         self.processes.signal_all(Signal::CONT);
     }
 
-    fn is_from_terminal(&self, notice: Notice) -> bool {
+    /// Whether a signal has reached the command without portalock.
+    pub fn is_from_terminal(&self, notice: Notice) -> bool {
         notice.is_from_system && self.guard.shares_group
     }
 

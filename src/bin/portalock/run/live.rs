@@ -17,6 +17,7 @@ use crate::arguments::Run;
 use crate::news::{Inbox, News, Outbox};
 use crate::obstacles::{Obstacles, Wanted};
 use crate::output::{is_interactive, plain, quote, say, span};
+use crate::threads;
 use crate::{member, pause, voice};
 
 /// The line appears after this time, so that a short wait shows nothing.
@@ -32,7 +33,7 @@ const PER_MEMBER: Duration = Duration::from_millis(50);
 /// for days with `-v` costs the server little.
 const RARELY: Duration = Duration::from_secs(600);
 /// How long members have to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PONG_WAIT: Duration = Duration::from_secs(1);
 /// The width of a terminal that does not report one.
 const WIDTH: usize = 80;
 /// A label is never shortened to fewer columns than this.
@@ -269,7 +270,7 @@ impl Prober {
     fn start(client: Client, wanted: Wanted, has_line: bool, outbox: Outbox) -> Option<Self> {
         let is_over = Arc::new(AtomicBool::new(false));
         let over = is_over.clone();
-        let asking = std::thread::Builder::new().spawn(move || {
+        let asking = threads::start("prober", move || {
             let mut pause = FIRST / 2;
             loop {
                 std::thread::park_timeout(pause);
@@ -277,11 +278,11 @@ impl Prober {
                     return;
                 }
                 if deferral::left().is_some()
-                    && let Ok(found) = wanted.pause(&client, PATIENCE)
+                    && let Ok(found) = wanted.pause(&client, PONG_WAIT)
                 {
                     deferral::shorten(found.map_or(Duration::ZERO, |(_, pause)| pause.left));
                 }
-                let members = wanted.ask_for_obstacles(&client, PATIENCE).map(Box::new);
+                let members = wanted.ask_for_obstacles(&client, PONG_WAIT).map(Box::new);
                 let count =
                     members.as_ref().map_or(0, |found| found.members.len()).max(wanted.count());
                 let least = if has_line { EVERY } else { (pause * 2).clamp(EVERY, RARELY) };

@@ -10,6 +10,7 @@ mod names;
 mod notify;
 mod orphans;
 mod period;
+mod proc_files;
 mod processes;
 mod release;
 mod silence;
@@ -186,7 +187,7 @@ fn run_once(
         {
             // The job is over, and the run only waits out the period. Lift the guard's time limit,
             // or it would stop the processes that the command has left in the background.
-            guard.socket.order(Order::RunUntil(None));
+            guard.deliver(Order::RunUntil(None));
             let standby = guard.manager.standby("keeps", arguments);
             period.wait(&arguments.name, inbox, &standby);
             if release_lock(lock, inbox, arguments).is_some() {

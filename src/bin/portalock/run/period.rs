@@ -13,7 +13,7 @@ use crate::output::{quote, say};
 
 /// How long one attempt to store the period may take. Between attempts, portalock checks whether a
 /// signal has asked it to end.
-const PATIENCE: Duration = Duration::from_secs(1);
+const STORE_WAIT: Duration = Duration::from_secs(1);
 
 /// The time for which the lock stays taken.
 pub struct Period {
@@ -27,7 +27,8 @@ impl Period {
     /// Stores the period on the server. This happens before the job starts, so that the job does
     /// not run again elsewhere if portalock is killed.
     pub fn begin(span: Duration, lock: &Lock, inbox: &mut Inbox) -> Self {
-        let is_stored = inbox.until_answered(|| lock.store_period(span, PATIENCE)).unwrap_or(false);
+        let is_stored =
+            inbox.until_answered(|| lock.store_period(span, STORE_WAIT)).unwrap_or(false);
         Self { end: Instant::now() + span, is_stored }
     }
 

@@ -8,8 +8,9 @@ use portalock::{Client, Error, Lock, Status, StoredEntry};
 
 use super::deadline::SESSION_TIMEOUT;
 use crate::arguments::Run;
-use crate::news::{self, Inbox, News};
+use crate::news::{Inbox, News};
 use crate::output::{quote, say};
+use crate::threads;
 
 /// How long the server has to confirm a release once a signal has asked the run to end. It is also
 /// the time limit for removing reservations.
@@ -92,7 +93,9 @@ fn release_unless_signalled(
     limit: Duration,
 ) -> Option<Result<(), Error>> {
     let (own, outbox) = (lock.clone(), inbox.outbox());
-    if news::start(move || _ = outbox.send(News::Released(own.release_wait(limit)))).is_err() {
+    if threads::start("release", move || _ = outbox.send(News::Released(own.release_wait(limit))))
+        .is_err()
+    {
         return Some(lock.release_wait(RELEASE));
     }
     let earliest = Instant::now() + RELEASE;

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use portalock::{Backoff, Client};
 
 use crate::arguments::Run;
-use crate::news;
 use crate::obstacles::Wanted;
 use crate::output::{quote, say};
+use crate::threads;
 
 /// How long members have to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PONG_WAIT: Duration = Duration::from_secs(1);
 /// The times between two searches for silent members. They grow, so that a run that waits for days
 /// costs the server little.
 const GAPS: Backoff = Backoff::from_millis(30_000, 600_000);
@@ -36,7 +36,7 @@ pub fn tell(lock: &str, why: &str) {
 /// Searches for silent members, unless the user has already been told of one.
 pub fn search(client: &Client, wanted: &Wanted) {
     if !TOLD.load(Ordering::Relaxed)
-        && let Some((lock, error)) = wanted.silence(client, PATIENCE)
+        && let Some((lock, error)) = wanted.silence(client, PONG_WAIT)
     {
         tell(lock, error.message());
     }
@@ -63,6 +63,6 @@ impl Searches {
         self.next = Instant::now() + self.gap.advance();
         let (client, wanted) = (client.clone(), Wanted::of(arguments));
         // If no thread can be started, this search is skipped, and the next one tries again.
-        let _ = news::start(move || search(&client, &wanted));
+        let _ = threads::start("silence", move || search(&client, &wanted));
     }
 }

@@ -1,17 +1,18 @@
 //! Starts the command's process, with its arguments and its environment.
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use rustix::process::Pid;
+use portalock::retry_at_once;
+use rustix::process::{Pid, WaitOptions, getpid, getppid, waitpid};
 
 use super::names;
 use super::notify::Manager;
 use crate::arguments::Run;
-use crate::secret;
 use crate::server::URL_VARIABLE;
+use crate::{exit, secret};
 
 const TOKEN_VARIABLE: &str = "PORTALOCK_FENCING_TOKEN";
 /// Has the URL if a run has changed `PORTALOCK_URL`. The Ruby gem then warns if that takes a
@@ -39,13 +40,47 @@ pub fn spawn(setup: &Setup, token: Option<u64>, slots: &[u32]) -> io::Result<Pid
     if !setup.shares_group {
         command.process_group(0);
     }
+    let guard = getpid();
+    // `Command::spawn` would do the same. But if it cannot read the outcome, it waits for the end of
+    // the command, which nobody guards meanwhile.
+    let (mut failures, mut report) = io::pipe()?;
+    // SAFETY: the guard has only one thread, so after its fork no other one holds a lock of the
+    // allocator or the environment.
+    let forked = unsafe { libc::fork() };
+    if forked < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    let Some(child) = Pid::from_raw(forked) else {
+        let number = execute(command, setup, guard).raw_os_error().unwrap_or(libc::EINVAL);
+        let _ = retry_at_once(|| report.write_all(&number.to_ne_bytes()));
+        // SAFETY: a plain system call.
+        unsafe { libc::_exit(exit::NOT_EXECUTABLE.into()) };
+    };
+    drop(report);
+    let mut number = [0; size_of::<i32>()];
+    // A command that starts closes the pipe without a word.
+    if failures.read_exact(&mut number).is_err() {
+        return Ok(child);
+    }
+    let _ = waitpid(Some(child), WaitOptions::empty());
+    Err(io::Error::from_raw_os_error(i32::from_ne_bytes(number)))
+}
+
+/// Turns this child of the guard into the command. Returns only if that fails.
+#[cfg_attr(any(not(target_os = "linux"), like_macos), allow(unused_variables))]
+fn execute(mut command: Command, setup: &Setup, guard: Pid) -> io::Error {
     #[cfg(all(target_os = "linux", not(like_macos)))]
     {
-        let with_own_pid =
-            setup.manager.pid_variables.clone().map(|it| (it, command_of(setup, token, slots)));
-        prepare_process(&mut command, setup.arguments, with_own_pid);
+        end_with_parent(setup.arguments);
+        if let Some(pid_variables) = &setup.manager.pid_variables {
+            pid_variables.set_in(&mut command);
+        }
     }
-    command.spawn().map(|child| Pid::from_child(&child))
+    // If the guard was killed already, nothing would end the command.
+    if getppid() != Some(guard) {
+        return rustix::io::Errno::CHILD.into();
+    }
+    command.exec()
 }
 
 /// The command with its arguments and its environment.
@@ -107,39 +142,17 @@ fn inherited_url() -> Option<String> {
 }
 
 /// Lets the system end the command if portalock and the guard are killed together.
-///
-/// A service manager's variables, such as `LISTEN_PID`, may need the id of the new process. That id
-/// is known only after the fork, when the environment of `command` is fixed. So the new process
-/// sets them in a copy of the command, which is in `with_own_pid`, and executes that copy.
 #[cfg(all(target_os = "linux", not(like_macos)))]
-fn prepare_process(
-    command: &mut Command,
-    arguments: &Run,
-    mut with_own_pid: Option<(super::notify::PidVariables, Command)>,
-) {
+fn end_with_parent(arguments: &Run) {
     use crate::arguments::OnLost;
-    use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
+    use rustix::process::{Signal, set_parent_process_death_signal};
 
     let signal = match arguments.on_lost {
         OnLost::Kill | OnLost::Stop => Some(Signal::KILL),
         OnLost::Term => Some(Signal::TERM),
         OnLost::Ignore => None,
     };
-    let parent = getpid();
-    let set = move || {
-        // Ignore an error, because AWS Lambda refuses this call. If only one of portalock and the
-        // guard is killed, the other still ends the job.
-        let _ = set_parent_process_death_signal(signal);
-        // If the parent was killed before the call above, the parent-death signal will never come.
-        // So do not start the command.
-        if getppid() != Some(parent) {
-            return Err(rustix::io::Errno::CHILD.into());
-        }
-        let Some((pid_variables, copy)) = &mut with_own_pid else { return Ok(()) };
-        pid_variables.set_in(copy);
-        Err(copy.exec())
-    };
-    // SAFETY: the guard has only one thread, so after its fork no other one holds a lock of the
-    // allocator or the environment.
-    unsafe { command.pre_exec(set) };
+    // Ignore an error, because AWS Lambda refuses this call. If only one of portalock and the guard
+    // is killed, the other still ends the job.
+    let _ = set_parent_process_death_signal(signal);
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::children::descendants;
+use super::proc_files;
 
 /// How often to check the state of processes when no signal and no report of the guard would
 /// announce a change.
@@ -16,7 +17,7 @@ const GUARD: &[u8] = b"job-guard";
 
 /// Gives this process the name of a guard.
 pub fn name_as_guard() {
-    let _ = std::fs::write("/proc/self/comm", GUARD);
+    let _ = portalock::retry_at_once(|| std::fs::write("/proc/self/comm", GUARD));
 }
 
 /// What /proc says of a process at one moment. Zombies are included, because a running process
@@ -26,6 +27,8 @@ pub struct Process {
     pub pid: Pid,
     pub session: Option<Pid>,
     pub is_stopped: bool,
+    /// Whether the process is a zombie without further threads.
+    pub has_exited: bool,
     parent: Option<Pid>,
     group: Option<Pid>,
     /// The start time, which tells this process from a later one with the same id.
@@ -41,7 +44,7 @@ impl Process {
     }
 
     fn read(pid: Pid) -> Option<Self> {
-        Self::parse(pid, &std::fs::read(format!("/proc/{pid}/stat")).ok()?)
+        Self::parse(pid, &proc_files::read(format!("/proc/{pid}/stat"))?)
     }
 
     fn parse(pid: Pid, stat: &[u8]) -> Option<Self> {
@@ -54,6 +57,7 @@ impl Process {
         Some(Self {
             pid,
             is_stopped: matches!(*fields.first()?, "T" | "t"),
+            has_exited: *fields.first()? == "Z" && number(17)? <= 1,
             parent: pid_at(1),
             group: pid_at(2),
             session: pid_at(3),
@@ -171,8 +175,8 @@ fn candidates(root: Pid) -> Vec<Process> {
 }
 
 fn every_id() -> impl Iterator<Item = Pid> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
+    let entries = proc_files::list("/proc").into_iter();
+    entries.filter_map(|entry| Pid::from_raw(entry.file_name()?.to_str()?.parse().ok()?))
 }
 
 /// Whether /proc belongs to this pid namespace. The ids in another namespace's /proc mean other
@@ -180,7 +184,7 @@ fn every_id() -> impl Iterator<Item = Pid> {
 pub fn is_usable() -> bool {
     let own = std::process::id().to_string();
     !cfg!(like_macos)
-        && std::fs::read_link("/proc/self").is_ok_and(|link| link.to_str() == Some(&own))
+        && proc_files::link("/proc/self").is_some_and(|link| link.to_str() == Some(&own))
 }
 
 #[cfg(test)]

@@ -19,10 +19,11 @@ use crate::arguments::Run;
 use crate::default_url::explain;
 use crate::failure::Failure;
 use crate::faults::Faults;
-use crate::news::{self, Inbox, News};
+use crate::news::{Inbox, News};
 use crate::obstacles::Wanted;
 use crate::output::{quote, say, span};
 use crate::signals::Notice;
+use crate::threads;
 use crate::{pause, voice};
 
 /// How long the server has to answer a ping after a problem.
@@ -346,7 +347,7 @@ impl Waiting<'_> {
             return;
         };
         let (client, outbox) = (self.client.clone(), inbox.outbox());
-        let asked = news::start(move || {
+        let asked = threads::start("ping", move || {
             let answer = client.ping(left.min(PING_LIMIT)).map(drop);
             // Nobody receives the result if the wait has ended meanwhile, which does no harm.
             outbox.send(News::Ping(trouble, answer));

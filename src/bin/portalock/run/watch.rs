@@ -153,9 +153,9 @@ impl<'a> Watch<'a> {
                 Phase::Outlasting { .. } | Phase::Ending { .. } => Some(uptime() + TIME_TO_DIE),
             };
             let limit = self.limit.map(|limit| limit.ends);
-            let next =
-                [self.kill_if_due(), self.extend(), next_look, limit].into_iter().flatten().min();
-            inbox.wait(Some(self.job.guard.socket.as_fd()), next.map(time_until));
+            let socket = &self.job.guard.socket;
+            let due = [self.kill_if_due(), self.extend(), socket.send_rest(), next_look, limit];
+            inbox.wait(Some(socket.as_fd()), due.into_iter().flatten().min().map(time_until));
         }
     }
 
@@ -177,12 +177,14 @@ impl<'a> Watch<'a> {
     }
 
     /// Whether a signal has missed the command, and may be meant for its successor. SIGTERM and
-    /// SIGINT reach the whole job anyway.
+    /// SIGINT reach the whole job anyway, unless portalock passes them to the command alone.
     fn is_late(&self, notice: Notice) -> bool {
+        let is_for_command =
+            self.arguments.signal_command_only && !self.job.is_from_terminal(notice);
         self.arguments.hold_for_job
             && matches!(self.phase, Phase::Running(_))
             && !matches!(notice.signal, Signal::CHILD | Signal::CONT)
-            && !is_for_all(notice.signal)
+            && (is_for_command || !is_for_all(notice.signal))
             && self.job.is_command_gone()
     }
 
@@ -229,10 +231,10 @@ impl<'a> Watch<'a> {
         }
         if self.arguments.on_lost != OnLost::Ignore {
             let until = self.deadline.limit().min(uptime() + TIME_TO_STOP);
-            guard.socket.order(Order::RunUntil(Some(until)));
+            guard.deliver(Order::RunUntil(Some(until)));
         }
         if self.job.processes.command.is_some() {
-            guard.socket.order(Order::WakeMe);
+            guard.deliver(Order::WakeMe);
         }
         stop_here();
     }

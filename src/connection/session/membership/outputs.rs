@@ -1,5 +1,6 @@
 //! Carries out the outputs of the contender: commands to the server, and events for the request.
-//! The contender has decided what is sent, and in which order.
+//! The contender decides what is sent, and in which order. Only the hold can overrule it, by a
+//! [`Disclosure`].
 
 use std::time::Instant;
 
@@ -9,6 +10,7 @@ use super::{Membership, Parts};
 use crate::connection::session::context::SessionContext;
 use crate::connection::session::events::RequestEvent;
 use crate::connection::session::fault::Fault;
+use crate::protocol::hold::Disclosure;
 use crate::protocol::{
     Asker, Audience, ChannelEvent, HolderId, Input, LineAtJoin, Mode, Mutant, Names, Output, Ping,
     PongState, ReplyTo, State, Whereabouts, hold, wire,
@@ -29,9 +31,11 @@ impl Membership {
         if self.contender.is_standby(self.time(cx.now)) {
             self.put_off_role(&mut commands);
         }
+        let time = cx.stream.timeline.time(cx.now);
         let mut has_joined = false;
         let mut priority = Priority::Poll;
         while let Some(output) = next {
+            self.request.trace.contender_output(&self.contender, &output);
             has_joined |= matches!(output, Output::Join { .. });
             priority = priority.min(match self.scout {
                 Some(_) => priority::of_scout(&output),
@@ -41,7 +45,13 @@ impl Membership {
                 self.tell_within(&mut commands, input, cx);
             }
             let after = hold::Input::after(&output);
-            self.perform(output, trigger, &mut commands, cx);
+            let disclosure = self.request.hold.disclosure(&output, self.is_leave_refused, time);
+            if disclosure != Disclosure::Full {
+                self.request.trace.hold_output(&format_args!("disclosure({disclosure:?})"));
+            }
+            if disclosure != Disclosure::Nothing {
+                self.perform(output, disclosure, trigger, &mut commands, cx);
+            }
             if let Some(input) = after {
                 self.tell_within(&mut commands, input, cx);
             }
@@ -75,6 +85,7 @@ impl Membership {
     fn perform<T: Transport>(
         &mut self,
         output: Output,
+        disclosure: Disclosure,
         trigger: Trigger,
         commands: &mut Commands,
         cx: &mut SessionContext<T>,
@@ -105,7 +116,7 @@ impl Membership {
                 }
             }
             Output::Leave { known, keeps_seat, marks_turn } => {
-                self.leave(known, commands, cx);
+                self.leave(known, disclosure, commands);
                 // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So the
                 // member has left all channels to clear its name, and now subscribes again.
                 let Parts { member, subscriptions, .. } = self.parts();
@@ -168,7 +179,7 @@ impl Membership {
             }
             Output::Queued { ahead } => {
                 self.is_queued = true;
-                self.request.tell_place(ahead, self.request.is_undecided(now));
+                self.request.tell_place(ahead, self.request.is_pause_unknown(now));
             }
             Output::Unqueued => {
                 self.joined = Some(now);
@@ -233,25 +244,14 @@ impl Membership {
         }
     }
 
-    fn leave<T: Transport>(&self, known: bool, commands: &mut Commands, cx: &SessionContext<T>) {
+    fn leave(&self, known: bool, disclosure: Disclosure, commands: &mut Commands) {
         let member = self.member();
         self.subscriptions.leave(member, commands);
         if known {
-            let id = if self.is_silent(cx) { HolderId::NOBODY } else { self.id() };
+            let id = if disclosure == Disclosure::WithoutId { HolderId::NOBODY } else { self.id() };
             say_left(member, id, commands);
         }
         clear_name(member, commands);
-    }
-
-    /// Whether the member sends no pong, and leaves without its id, because a reservation or period
-    /// of its own stays on the server. The others then miss an answer, repeat their key checks, and
-    /// find that entry instead of overlooking it.
-    ///
-    /// But if the server has refused the member's leave, it is still subscribed and has to answer,
-    /// or the ping's sender would reap the connection. That is safe, because such a sender's key
-    /// check comes after the entry was stored.
-    fn is_silent<T: Transport>(&self, cx: &SessionContext<T>) -> bool {
-        !self.is_leave_refused && self.request.hold.is_silent(cx.stream.timeline.time(cx.now))
     }
 
     fn count<T: Transport>(
@@ -283,9 +283,6 @@ impl Membership {
         commands: &mut Commands,
         cx: &SessionContext<T>,
     ) {
-        if self.is_silent(cx) {
-            return;
-        }
         // A visitor hides its ticket from the members. They would take it for a waiter that was
         // called to a seat, and would make the next called waiter queue after it.
         let hides_ticket = from == Whereabouts::Visit && trigger == Trigger::LockChannel;
@@ -328,6 +325,9 @@ fn clear_name(member: Member<'_>, commands: &mut Commands) {
 /// Tells the other members that this one has left. Only writers need to know when a reader leaves,
 /// because readers do not wait for each other.
 fn say_left(Member { names, contender, .. }: Member<'_>, id: HolderId, commands: &mut Commands) {
+    if Mutant::LeaveWithoutEvent.is_on() && id == HolderId::NOBODY {
+        return;
+    }
     let farewell = wire::write_event(ChannelEvent::Left(id));
     match contender.wants() {
         Mode::Exclusive => commands.say_left(names.events().into(), &farewell),

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::connection::session::scouts::Mission;
+use crate::connection::session::scouts::ScoutTask;
 use crate::protocol::{Contender, Count, Mode, Name, Names, Phase, Time};
 use crate::redis::resp::Commands;
 
 pub(super) struct Scout {
-    mission: Arc<Mission>,
+    task: Arc<ScoutTask>,
     need: Need,
 }
 
@@ -16,35 +16,35 @@ pub(super) struct Scout {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Need {
     Assumed,
-    /// The server has yet to say which of the errand's alternatives are free.
+    /// The server has yet to say which of the target's alternatives are free.
     Asked,
     Disproved,
 }
 
 impl Scout {
-    pub(super) fn new(mission: Arc<Mission>) -> Self {
-        Self { mission, need: Need::Assumed }
+    pub(super) fn new(task: Arc<ScoutTask>) -> Self {
+        Self { task, need: Need::Assumed }
     }
 
     /// Tells the contender what the client's requests allow by now. It needs no timer for that,
     /// because it counts the members several times a second. `time` is `now` by its clock.
-    pub(super) fn follow_mandate(&self, contender: &mut Contender, time: Time, now: Instant) {
-        let mandate = &self.mission.mandate;
-        contender.note_demand(time, mandate.allows_reap(now), mandate.unavailable());
-        let is_over = self.need == Need::Disproved || mandate.is_over(now);
+    pub(super) fn follow_limits(&self, contender: &mut Contender, time: Time, now: Instant) {
+        let limits = &self.task.limits;
+        contender.note_demand(time, limits.allows_reap(now), limits.unavailable());
+        let is_over = self.need == Need::Disproved || limits.is_over(now);
         if is_over && matches!(contender.phase(), Phase::Joining | Phase::Waiting) {
             contender.end_scouting(time);
         }
     }
 
-    /// Asks whether anybody is in the way of the request: at the errand's alternatives, or beside
+    /// Asks whether anybody is in the way of the request: at the target's alternatives, or beside
     /// the readers. The reply comes before that to the scout's join.
     pub(super) fn look_for_obstacles(&mut self, names: &Names, commands: &mut Commands) {
-        let errand = &self.mission.errand;
-        if let Some(alternatives) = &errand.unless_free {
+        let target = &self.task.target;
+        if let Some(alternatives) = &target.unless_free {
             commands.which(&Vec::from_iter(alternatives.channels.iter().map(Name::from)));
             self.need = Need::Asked;
-        } else if errand.mode == Mode::Shared {
+        } else if target.mode == Mode::Shared {
             commands.look_for_writers(names);
         }
     }
@@ -52,8 +52,7 @@ impl Scout {
     /// Takes the reply that says which alternatives are in use. Returns `false` if none was asked
     /// for, so that the reply is a reap scan's.
     pub(super) fn note_alternatives(&mut self, are_used: &[bool]) -> bool {
-        let (Need::Asked, Some(alternatives)) = (self.need, &self.mission.errand.unless_free)
-        else {
+        let (Need::Asked, Some(alternatives)) = (self.need, &self.task.target.unless_free) else {
             return false;
         };
         let free = are_used.iter().filter(|is_used| !**is_used).count();
@@ -68,7 +67,7 @@ impl Scout {
     /// Whether the scout subscribes to the channel of all scouts, which its join counts. One that
     /// stays off it finds itself alone.
     pub(super) fn draws_lots(&self) -> bool {
-        self.mission.errand.draws_lots
+        self.task.target.draws_lots
     }
 
     /// Returns the number of writers. The count of a reader's ping takes one reader for the sender.

@@ -9,7 +9,7 @@ use super::parts::{BuiltParts, loss_of_whole};
 use super::recipe::{Granted, Plan};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
-use crate::base::mutex::lock;
+use crate::base::mutex::{MutexGuard, lock};
 use crate::base::oneshot::Oneshot;
 use crate::base::options::Wait;
 use crate::connection::Pool;
@@ -19,8 +19,9 @@ use crate::lock::driver::handle::{Handle, PreviousHold};
 use crate::lock::driver::lingering::LingeringLocks;
 use crate::lock::driver::lock_core::LockCore;
 use crate::lock::driver::lockable::Lockable;
+use crate::lock::driver::log_lines::{LogSubject, Owner, log};
 use crate::lock::driver::operation::Operation;
-use crate::lock::state::{HoldId, Release, cancelled_error, lost_error, not_held_error};
+use crate::lock::state::{HoldId, Notice, Release, cancelled_error, lost_error, not_held_error};
 use crate::protocol::Mode;
 use crate::protocol::hold::Certainty;
 use crate::runtime::Task;
@@ -76,7 +77,7 @@ impl Composite {
             let text = "a semaphore has no shared mode, and a lock set has a mode for each name";
             return Err(Error::new(Status::Invalid, text));
         }
-        let mut inner = lock(&self.inner);
+        let mut inner = self.lock_up_to_date();
         let previous = match inner.machine.loss() {
             Some(_) => PreviousHold::Lost,
             None => PreviousHold::Released,
@@ -93,6 +94,16 @@ impl Composite {
         machine.begin(own_wait, parts);
         self.follow_parts(&mut inner);
         Ok(hold)
+    }
+
+    /// Locks the machine, and lets it see the loss of a part. The program can know of that loss
+    /// before the keep-alive thread has passed it on.
+    fn lock_up_to_date(&self) -> MutexGuard<'_, Inner> {
+        let mut inner = lock(&self.inner);
+        if inner.machine.is_held() {
+            self.follow_parts(&mut inner);
+        }
+        inner
     }
 
     fn follow_parts(&self, Inner { machine, parts }: &mut Inner) {
@@ -116,19 +127,47 @@ impl Composite {
                 let cores = parts.granted();
                 parts.latest_holds =
                     cores.iter().map(|core| (core.clone(), core.handle.latest_hold())).collect();
+                let waited = self.handle.tally.waited();
+                self.log(&Notice::Granted { waited, is_hand_over: false }, &cores);
                 *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slots }));
                 self.handle.acquired(Ok(()));
             }
-            Outcome::Failed(error) => self.handle.acquired(Err(error)),
+            Outcome::Failed(error) => {
+                // In a set, the lock that has failed writes this line itself.
+                if let Some(part) = parts.cores().filter(|part| is_in_semaphore(part)).last() {
+                    self.log_semaphore(&Notice::Failed(error.clone(), None), part);
+                }
+                self.handle.acquired(Err(error));
+            }
             Outcome::Lost(loss) => {
                 let grant = lock(&self.grant).take();
                 self.handle.tally.holds_no_more();
                 if let Some(grant) = &grant {
                     self.note_limit_of_parts(grant, &loss);
+                    self.log(&Notice::Lost(loss.clone()), &grant.cores);
                 }
                 self.handle.lose(loss);
             }
         }
+    }
+
+    /// Logs what has happened to the program's hold, whose parts are `held`: once for a semaphore,
+    /// and for each name of a set.
+    fn log(&self, notice: &Notice, held: &[Arc<LockCore>]) {
+        // Each line needs the mutex of a part, which most grants and releases can spare.
+        if log::max_level() < log::Level::Info && !matches!(notice, Notice::Lost(_)) {
+            return;
+        }
+        if let Some(slot) = held.last().filter(|part| is_in_semaphore(part)) {
+            return self.log_semaphore(notice, slot);
+        }
+        for part in held {
+            log_for_program(notice, part.names.channel(), part);
+        }
+    }
+
+    fn log_semaphore(&self, notice: &Notice, part: &LockCore) {
+        log_for_program(notice, &[self.pool.prefix(), &self.handle.name].concat(), part);
     }
 
     /// Records that the hold ends at `hold_at_most` if a part has. A loss for another reason does
@@ -146,10 +185,7 @@ impl Composite {
     }
 
     fn begin_release(&self, only: Option<HoldId>, how: Release) -> Result<Arc<Grant>> {
-        let mut inner = lock(&self.inner);
-        if inner.machine.is_held() {
-            self.follow_parts(&mut inner);
-        }
+        let mut inner = self.lock_up_to_date();
         if only.is_some_and(|hold| hold != self.handle.latest_hold()) {
             return Err(not_held_error());
         }
@@ -171,24 +207,33 @@ impl Composite {
             && let Some(loss) = grant.cores.iter().find_map(loss_of)
         {
             self.note_limit_of_parts(grant, &loss);
+            self.log(&Notice::Lost(loss.clone()), &grant.cores);
             self.handle.lose(loss);
             self.handle.take_loss(self.handle.latest_hold());
+        } else {
+            self.log(&Notice::Released, &grant.cores);
         }
         inner.machine.end_release();
         outcome
     }
 
     fn end_check(&self, grant: Option<Arc<Grant>>, outcome: Result<()>) -> Result<()> {
-        let mut inner = lock(&self.inner);
-        if inner.machine.is_held() {
-            self.follow_parts(&mut inner);
-        }
+        let inner = self.lock_up_to_date();
         match (inner.machine.loss(), grant.zip(self.held())) {
             (Some(loss), _) => Err(lost_error(loss)),
             (_, Some((checked, now))) if Arc::ptr_eq(&checked, &now) => outcome,
             _ => Err(not_held_error()),
         }
     }
+}
+
+fn is_in_semaphore(part: &LockCore) -> bool {
+    part.handle.options.semaphore.is_some()
+}
+
+fn log_for_program(notice: &Notice, channel: &str, part: &LockCore) {
+    let id = part.inner().machine.latest_id();
+    log(notice, &LogSubject { channel, id, owner: Owner::Program }, "");
 }
 
 impl Lockable for Composite {

@@ -3,7 +3,7 @@
 //! acquire, and each object would repeat the same costly commands.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use crate::base::mutex::lock;
@@ -14,9 +14,9 @@ pub(crate) enum Refused {
     /// The server has refused the script for offers.
     Offers,
     /// The holders have refused an attempt at the semaphore with this name and number of permits.
-    Permit(String, u32),
+    Permit(Arc<str>, u32),
     /// Another client was quicker to take a free slot of the semaphore with this name.
-    Slot(String),
+    Slot(Arc<str>),
 }
 
 /// The recent refusals, each with the time at which it expires. Forgetting one is safe: the client

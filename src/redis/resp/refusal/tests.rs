@@ -3,6 +3,10 @@ use super::NamedCommand::{EvalSha, Hello, Ping};
 use super::Reason::*;
 use super::*;
 
+/// What miniredis answers on a subscribed connection, even with RESP3.
+const SUBSCRIBED: &str = "ERR Can't execute 'pubsub': \
+    only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are allowed in this context";
+
 /// The errors of Redis 5.0 to 8.8 and Valkey 9.1, by their reason. `{user}` stands for the name of
 /// a user, and `{name}` for that of a key or a channel.
 #[rustfmt::skip]
@@ -24,6 +28,7 @@ const ERRORS: &[(Reason, Status, &[&str])] = &[
         "ERR max number of clients + cluster connections reached",
     ]),
     (NoResp3, Status::Unsupported, &["NOPROTO unsupported protocol version"]),
+    (Subscribed, Status::Server, &[SUBSCRIBED]),
     (NoSuchDatabase, Status::Invalid, &[
         "ERR DB index is out of range",
         "ERR invalid DB index",
@@ -182,6 +187,11 @@ fn a_users_name_is_not_taken_for_the_command_of_a_script() {
         let named = Refusal::new(&format!("{error} @time"));
         assert_eq!(named.split_command(), (error, Some("time".to_owned())));
     }
+}
+
+#[test]
+fn the_error_for_miniredis_names_the_parameter_that_it_needs() {
+    assert!(Refusal::new(SUBSCRIBED).error("").message().contains("protocol=resp2"));
 }
 
 #[test]

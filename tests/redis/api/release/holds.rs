@@ -134,3 +134,35 @@ fn a_process_that_waits_for_itself_is_told_so() {
         }
     }
 }
+
+/// The waker of a task that closes a lock at its end.
+struct Closes {
+    lock: Arc<Lock>,
+    other: Lock,
+}
+
+impl Wake for Closes {
+    fn wake(self: Arc<Self>) {}
+}
+
+impl Drop for Closes {
+    fn drop(&mut self) {
+        self.lock.close();
+        // This needs the callback thread, which first ends the future of the closed lock.
+        block_on(self.other.hold_async(WAIT)).unwrap().release().unwrap();
+    }
+}
+
+#[test]
+fn a_waker_that_is_replaced_may_close_the_lock() {
+    let server = Server::start();
+    let holder = lone_lock(&server.url(), "jobs");
+    holder.acquire(WAIT).unwrap();
+    let lock = Arc::new(lone_lock(&server.url(), "jobs"));
+    let mut future = pin!(lock.hold_async(WAIT));
+    let other = lone_lock(&server.url(), "other");
+    let waker = Waker::from(Arc::new(Closes { lock: lock.clone(), other }));
+    assert!(future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    drop(waker);
+    assert_eq!(status(block_on(future)), Status::Cancelled);
+}

@@ -9,12 +9,12 @@ use crate::support::tls::{Authority, Secure};
 use crate::support::wait_until;
 use crate::{LONG, failure, lock, wait};
 
-fn read(file: impl AsRef<Path>) -> String {
+pub(super) fn read(file: impl AsRef<Path>) -> String {
     std::fs::read_to_string(file).unwrap()
 }
 
 /// Returns the texts of a new certificate and of its key.
-fn identity(authority: &Authority) -> (String, String) {
+pub(super) fn identity(authority: &Authority) -> (String, String) {
     let (certificate, key) = authority.certify("me", |_| {});
     (read(certificate), read(key))
 }

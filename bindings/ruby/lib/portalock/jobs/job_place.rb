@@ -3,9 +3,8 @@
 require "securerandom"
 
 module Portalock
-  # The place that one job needs under one {JobLimit}. A limit of N has N *places*, and each running job holds one. All
-  # jobs with the same lock name compete for +to+ places. A *period* is the time for which +hold_at_least+ keeps a place
-  # taken, even after its job has ended.
+  # The place that one job needs under one {JobLimit}. All jobs with the same lock name compete for +to+ places.
+  # {JobLimit} defines places and periods.
   # @api private
   class JobPlace
     # For how many seconds a job that does not wait for a place tries to reach the lock server. The limit's +timeout+

@@ -12,8 +12,7 @@ module Portalock
   # or enqueued again, to run later), or is discarded. If it cannot be put off, it tries again in its thread. An error
   # that a later try cannot mend is raised, and so is an outage of the lock server if a caller waits for the job.
   #
-  # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
-  # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
+  # {JobLimit} and {Parking} define the terms.
   #
   # The +job+ is an {ActiveJobExecution} or a {SidekiqExecution}. It has the methods +id+, +title+, +put_off+,
   # +exit_unfinished+, +discarded+ and +parking+, and answers these questions:

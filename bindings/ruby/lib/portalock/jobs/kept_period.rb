@@ -2,8 +2,7 @@
 
 module Portalock
   # Keeps the rest of the period of a job that a shutdown has interrupted, if the job's limit is exclusive, has one
-  # place, and discards duplicates. A limit of N has N *places*, and each running job holds one. A *period* is the time
-  # for which +hold_at_least+ keeps a place taken, even after its job has ended.
+  # place, and discards duplicates. {JobLimit} defines places and periods.
   #
   # A period keeps every job out of its lock, even the job that began it, which then could not resume. So an interrupted
   # job ends its period early, and stores the rest as a period of a second lock, <tt>NAME-interrupted</tt>, which keeps

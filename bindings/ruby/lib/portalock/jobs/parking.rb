@@ -7,9 +7,8 @@ require_relative "running_jobs"
 module Portalock
   # Parks one Sidekiq job while its places are taken, and keeps it in order with the other parked jobs.
   #
-  # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
-  # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
-  # The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a parked job is to
+  # {JobLimit} defines places and periods. A *parked* job waits in Sidekiq's schedule until its limit lets it run. The
+  # parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a parked job is to
   # choose it to run next, which moves it back into its Sidekiq queue. To *review* a line is to check whether one of its
   # jobs can run.
   #

@@ -6,10 +6,7 @@ require_relative "parking_script"
 module Portalock
   # One line of parked Sidekiq jobs. The rules are in the Lua files of the folder +parking+.
   #
-  # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
-  # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
-  # The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a parked job is to
-  # choose it to run next. To *review* a line is to check whether one of its jobs can run.
+  # {JobLimit} and {Parking} define the terms.
   # @api private
   class ParkingLine
     # The payload fields of a parked job: its sequence number, which is unique across all lines; its line's name and

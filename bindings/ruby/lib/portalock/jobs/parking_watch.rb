@@ -10,11 +10,8 @@ module Portalock
   # places, and calls jobs for them. Each worker process has one such thread, and the threads share the lines among
   # them.
   #
-  # A limit of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps
-  # a place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
-  # The parked jobs of one lock name form a *line*. To *call* a parked job is to choose it to run next. To *review* a
-  # line is to check whether one of its jobs can run. A *silent* holder has a place, but does not answer, as when its
-  # host has crashed.
+  # {JobLimit} and {Parking} define the terms. A *silent* holder has a place, but does not answer, as when its host has
+  # crashed.
   # @api private
   module ParkingWatch
     # The longest sleep, in seconds, before the thread asks again which lines are due: BUSY while jobs are parked, and

@@ -1,9 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Works out for how long periods keep a job out, so that the job is not enqueued again and again meanwhile. A limit of
-  # N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps a place
-  # taken, even after its job has ended.
+  # Works out for how long periods keep a job out, so that the job is not enqueued again and again meanwhile. {JobLimit}
+  # defines places and periods.
   # @api private
   class PeriodWait
     # After this many seconds the job tries again in any case, because an operator may have evicted a period.

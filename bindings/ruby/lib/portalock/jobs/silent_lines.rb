@@ -6,8 +6,7 @@ module Portalock
   # connection, which frees all places held on it. So {ParkingWatch} returns to these lines soon, without waiting until
   # it has been through all the others.
   #
-  # A limit of N has N *places*, and each running job holds one. A *parked* job waits in Sidekiq's schedule until its
-  # limit lets it run. The parked jobs of one lock name form a *line*.
+  # {JobLimit} and {Parking} define the terms.
   # @api private
   class SilentLines
     # After how many seconds {ParkingWatch} returns to a line whose holder does not answer.

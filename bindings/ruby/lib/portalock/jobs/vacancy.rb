@@ -1,9 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Works out from the holders of a lock name's places how many places are free, and when to count them again. A limit
-  # of N has N *places*, and each running job holds one. A *period* is the time for which +hold_at_least+ keeps a place
-  # taken, even after its job has ended.
+  # Works out from the holders of a lock name's places how many places are free, and when to count them again.
+  # {JobLimit} defines places and periods.
   # @api private
   module Vacancy
     # A place counts as free this many seconds before its period ends. The next job needs about that long to get from

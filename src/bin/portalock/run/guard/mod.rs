@@ -6,8 +6,10 @@
 
 mod messages;
 mod process;
+mod socket;
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use portalock::{Client, StoredEntry};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
@@ -19,8 +21,10 @@ use super::{orphans, release};
 use crate::arguments::Run;
 use crate::exit;
 use crate::failure::Failure;
+use crate::signals::{has_terminal, time_until};
 
-pub use messages::{Gone, Order, Report, Socket};
+pub use messages::{Order, Report};
+pub use socket::{Gone, Socket};
 
 /// How long the guard may try to remove the reservations of a killed portalock before SIGALRM ends
 /// it.
@@ -57,7 +61,7 @@ impl Guard {
             |error| Failure::of_system(&error, exit::NOT_EXECUTABLE, "cannot start a process");
         // A shell on a terminal stops and continues a job by its process group. So there the
         // command has to stay in portalock's group.
-        let shares_group = std::fs::File::open("/dev/tty").is_ok();
+        let shares_group = has_terminal();
         let (socket, other) = Socket::pair().map_err(failed)?;
         let (portalock, manager) = (getpid(), Manager::find());
         let mut adopted = Tree::below(portalock);
@@ -68,8 +72,16 @@ impl Guard {
         }
         orphans::adopt();
         // SAFETY: at the first fork there is no other thread. With `--campaign` there are threads
-        // at later forks, but the child needs no mutex that they may hold: it writes no log and no
-        // messages, and the library and the allocator are prepared for a fork.
+        // at later forks. This is all that they may hold, and why the child does not wait for it:
+        // * The allocator, and the library's sockets and look-ups: their fork handlers lock them.
+        // * The library's other mutexes: the child uses only a client of its own.
+        // * The table of signal handlers, which a running handler pins: only this thread runs
+        //   handlers. See `threads::start`; the library's threads block signals too.
+        // * The environment's lock: the threads only read, and so does the child.
+        // * The logger, `voice`, standard error and `deferral`: the child logs and says nothing,
+        //   acquires no lock, and never returns into the parent's code.
+        // * The standard library's list of threads: the child starts threads only in `remove`,
+        //   after the end of the job, and under an alarm.
         let forked = unsafe { libc::fork() };
         if forked < 0 {
             return Err(failed(io::Error::last_os_error()));
@@ -78,12 +90,12 @@ impl Guard {
             drop(socket);
             log::set_max_level(log::LevelFilter::Off);
             let setup = Setup { arguments, url, shares_group, manager: &manager };
-            match process::run(portalock, &other, &setup) {
-                Ok(reservations) => remove(&reservations, client),
-                Err(error) => {
-                    other.report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
-                }
-            }
+            // After a panic the guard has to be gone at once, so that portalock kills the job.
+            let _ =
+                catch_unwind(AssertUnwindSafe(|| match process::run(portalock, &other, &setup) {
+                    Ok(reservations) => remove(&reservations, client),
+                    Err(error) => report_failure(&other, &error),
+                }));
             // SAFETY: a plain system call.
             unsafe { libc::_exit(0) };
         };
@@ -94,8 +106,17 @@ impl Guard {
     /// killed.
     pub fn entrust(&self, reservations: &[StoredEntry]) {
         if !reservations.is_empty() {
+            self.deliver(Order::Reservations(reservations.to_vec()));
+        }
+    }
+
+    /// Sends an order, and waits until the system has taken it. For a caller that does not watch
+    /// the job, and so would not send it again.
+    pub fn deliver(&self, order: Order) {
+        self.socket.order(order);
+        while let Some(next_try) = self.socket.send_rest() {
             self.keep_running();
-            self.socket.order(Order::Reservations(reservations.to_vec()));
+            std::thread::sleep(time_until(next_try));
         }
     }
 
@@ -126,9 +147,17 @@ impl Guard {
 
     /// Ends the guard, and waits until its children have their new parent.
     pub fn end(&self) {
-        self.socket.order(Order::Leave);
+        self.deliver(Order::Leave);
         self.keep_running();
         let _ = waitpid(Some(self.pid), WaitOptions::empty());
+    }
+}
+
+/// Tells portalock why the command cannot start. This is the guard's last act, so it may wait.
+fn report_failure(socket: &Socket, error: &io::Error) {
+    socket.report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
+    while let Some(next_try) = socket.send_rest() {
+        std::thread::sleep(time_until(next_try));
     }
 }
 

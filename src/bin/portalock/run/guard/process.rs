@@ -9,7 +9,8 @@ use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, setpgid, setsid, wait,
 };
 
-use super::messages::{Gone, Order, Report, Socket};
+use super::messages::{Order, Report};
+use super::socket::{Gone, Socket};
 use crate::arguments::OnLost;
 use crate::run::orphans;
 use crate::run::processes::Processes;
@@ -134,7 +135,7 @@ impl Guarding<'_> {
                         self.pass_up(notice);
                     }
                     self.collect();
-                    let next = [self.stop_if_due(), self.wake_portalock()];
+                    let next = [self.stop_if_due(), self.wake_portalock(), self.socket.send_rest()];
                     let next = next.into_iter().flatten().min();
                     signals.wait(&[self.socket.as_fd()], next.map(time_until));
                 }

@@ -10,7 +10,7 @@ mod socket;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
@@ -21,6 +21,7 @@ use self::socket::{Socket, has_watchdog};
 use crate::arguments::Run;
 use crate::output::quote;
 use crate::service::{self, SOCKET_VARIABLE};
+use crate::threads;
 
 /// The time between two messages while no job runs.
 const EVERY: Duration = Duration::from_secs(1);
@@ -72,7 +73,7 @@ impl Manager {
         let status = status(doing, arguments);
         socket.send(&message(&status));
         let ((alive, ends), own) = (mpsc::channel::<()>(), socket.clone());
-        let repeat = thread::Builder::new().spawn(move || {
+        let repeat = threads::start("standby", move || {
             while ends.recv_timeout(EVERY) == Err(RecvTimeoutError::Timeout) {
                 own.send(&message(&status));
             }

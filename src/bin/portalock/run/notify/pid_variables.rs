@@ -12,7 +12,6 @@ const LISTENER_VARIABLE: &str = "LISTEN_PID";
 const LISTENER_ID_VARIABLE: &str = "LISTEN_PIDFDID";
 
 /// The names of the variables that contain the process id of portalock.
-#[derive(Clone)]
 pub struct PidVariables(Vec<&'static str>);
 
 impl PidVariables {

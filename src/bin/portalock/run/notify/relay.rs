@@ -10,10 +10,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
+use portalock::retry_at_once;
 use rustix::cmsg_space;
-use rustix::io::retry_on_intr;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketAddrUnix, UCred, bind, recvmsg, sendmsg_addr, sockopt,
@@ -23,6 +23,7 @@ use rustix::process::{geteuid, getpid};
 use super::socket::{Socket, has_watchdog};
 use crate::run::tree::Tree;
 use crate::service;
+use crate::threads;
 
 /// The most bytes that the manager accepts in one message, and the most descriptors that Linux
 /// passes.
@@ -75,7 +76,7 @@ impl Relay {
                 }
             }
         };
-        self.thread.set(thread::Builder::new().spawn(pass_on).ok());
+        self.thread.set(threads::start("relay", pass_on).ok());
     }
 
     /// Waits until the messages that have arrived are passed on.
@@ -102,7 +103,7 @@ impl Message {
         let mut space =
             [MaybeUninit::uninit(); cmsg_space!(ScmRights(MAX_FILES), ScmCredentials(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
-        let receive = || {
+        let mut receive = || {
             recvmsg(
                 socket,
                 &mut [IoSliceMut::new(&mut text)],
@@ -110,7 +111,7 @@ impl Message {
                 RecvFlags::CMSG_CLOEXEC,
             )
         };
-        let length = retry_on_intr(receive).ok()?.bytes;
+        let length = retry_at_once(|| Ok(receive()?)).ok()?.bytes;
         text.truncate(length);
         let (mut files, mut sender) = (Vec::new(), None);
         for part in control.drain() {
@@ -165,8 +166,8 @@ impl Message {
             control.push(SendAncillaryMessage::ScmRights(&files));
         }
         let text = [IoSlice::new(&self.text)];
-        Ok(retry_on_intr(|| {
-            sendmsg_addr(&to.own, &address, &text, &mut control, SendFlags::empty())
-        })?)
+        retry_at_once(|| {
+            Ok(sendmsg_addr(&to.own, &address, &text, &mut control, SendFlags::empty())?)
+        })
     }
 }

@@ -40,6 +40,7 @@ impl Socket {
     }
 
     pub(super) fn send(&self, message: &str) {
-        let _ = self.own.send_to_addr(message.as_bytes(), &self.manager);
+        let _ =
+            portalock::retry_at_once(|| self.own.send_to_addr(message.as_bytes(), &self.manager));
     }
 }

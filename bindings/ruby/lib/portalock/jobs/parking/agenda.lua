@@ -1,9 +1,7 @@
 -- Plans when a worker has to review each line of parked jobs.
 --
--- A *parked* job waits in Sidekiq's schedule until its limit lets it run. The parked jobs of one lock name form a
--- *line*. To *review* a line is to check whether one of its jobs can run. A limit of N has N *places*, and each running
--- job holds one. A *period* is the time for which `hold_at_least` keeps a place taken, even after its job has ended. A
--- line is *resting* while periods occupy all its places, and no job runs in them.
+-- job_limit.rb and parking.rb define the terms. A line is *resting* while periods occupy all its places, and no job
+-- runs in them.
 
 -- The milliseconds between two checks that periods still occupy all places of a resting line. An operator may have
 -- ended a period early with `portalock evict`. `review_calls` in watch_steps.lua also uses this as its longest

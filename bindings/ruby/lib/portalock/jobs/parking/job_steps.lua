@@ -1,8 +1,6 @@
 -- The steps that a worker runs for one job.
 --
--- A limit of N has N *places*, and each running job holds one. A *parked* job waits in Sidekiq's schedule until its
--- limit lets it run. The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a
--- parked job is to choose it to run next. To *review* a line is to check whether one of its jobs can run.
+-- job_limit.rb and parking.rb define the terms.
 
 -- A *receipt* is the id of a request that has parked a job. A client repeats a request that got no reply, and the
 -- receipt keeps the job from being parked twice. The server keeps a receipt for at least this many milliseconds, unless

@@ -1,9 +1,7 @@
 -- The state of one line of parked jobs.
 --
--- A limit of N has N *places*, and each running job holds one. A *parked* job waits in Sidekiq's schedule until its
--- limit lets it run. The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a
--- parked job is to choose it to run next. The *call* moves the job to its Sidekiq queue, and normally lasts until the
--- job starts. To *review* a line is to check whether one of its jobs can run.
+-- job_limit.rb and parking.rb define the terms. A call moves a job to its Sidekiq queue, and normally lasts until the
+-- job starts.
 
 -- If a called job has not started after this many milliseconds, its Sidekiq queue counts as *stuck*: probably no worker
 -- serves it. The line then calls only jobs of other queues.

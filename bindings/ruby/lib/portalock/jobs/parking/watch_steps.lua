@@ -1,10 +1,7 @@
 -- The steps of ParkingWatch, the thread in each worker that reviews the lines of parked jobs. Normally a job that ends
 -- calls the next one. These steps call a job where that does not happen, as when a worker is killed or a period ends.
 --
--- A limit of N has N *places*, and each running job holds one. A *period* is the time for which `hold_at_least` keeps a
--- place taken, even after its job has ended. A *parked* job waits in Sidekiq's schedule until its limit lets it run.
--- The parked jobs of one lock name form a *line*. A job's *turn* is its sequence number. To *call* a parked job is to
--- choose it to run next. To *review* a line is to check whether one of its jobs can run.
+-- job_limit.rb and parking.rb define the terms.
 
 -- If a called job has left its Sidekiq queue and has not started after this many milliseconds, its worker is presumed
 -- dead.

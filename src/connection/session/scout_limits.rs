@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 const LINGER: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(crate) struct Mandate {
+pub(crate) struct ScoutLimits {
     /// The two ends count from this time.
     made_at: Instant,
     reaps_for: AtomicSpan,
@@ -16,7 +16,7 @@ pub(crate) struct Mandate {
     unavailable: AtomicSpan,
 }
 
-impl Mandate {
+impl ScoutLimits {
     pub(super) fn new(made_at: Instant) -> Self {
         let [reaps_for, lasts_for, unavailable] = Default::default();
         Self { made_at, reaps_for, lasts_for, unavailable }
