@@ -14,6 +14,8 @@ mod listener;
 mod meter;
 mod own;
 mod pages;
+#[path = "../../tests/support/ports.rs"]
+mod ports;
 mod postgres;
 mod process;
 #[path = "../../tests/support/proxy.rs"]

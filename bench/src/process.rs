@@ -1,7 +1,6 @@
 //! The server and the measured processes.
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -9,6 +8,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::ports::free_port;
 use crate::proxy::Proxy;
 
 pub fn signal(child: &Child, signal: i32) {
@@ -24,10 +24,6 @@ pub fn die_with_parent(command: &mut Command) {
             Ok(())
         });
     }
-}
-
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Starts a server with this port and folder. Returns the process when it listens, or `None` if it

@@ -6,7 +6,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::listener::end_with_thread;
 
-/// Returns a port for a new server. A client that must find nobody uses [`super::nowhere`].
+/// Returns a port for a new server. A client that must find nobody uses `nowhere`.
 ///
 /// On Linux the port stays reserved until the calling thread ends. Otherwise another test could get
 /// it while the server is down, and the server's restart would have to wait for the end of that

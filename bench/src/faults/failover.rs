@@ -5,7 +5,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::{Event, Outcome, START, time_of};
-use crate::process::{Server, Worker, free_port};
+use crate::ports::free_port;
+use crate::process::{Server, Worker};
 use crate::work::now;
 
 /// How long a trial goes on after the kill, in nanoseconds. It is longer than a failover and the

@@ -4,7 +4,8 @@ use std::process::Command;
 
 use super::idle::processor_time;
 use super::{Bench, time};
-use crate::process::{Worker, free_port, installed};
+use crate::ports::free_port;
+use crate::process::{Worker, installed};
 
 /// The argument of bench/service, and the row.
 const KINDS: [(&str, &str); 3] = [
