@@ -105,7 +105,7 @@ class JobsCase < PortalockTest
 
   def all_permits(pairs) = (pairs * 2).map { |pair| client.semaphore(pair, 2).acquire }
 
-  def log = File.read(path("rails.log"))
+  def log = File.read(path("rails.log"), encoding: "UTF-8")
 
   def assert_no_job_has_failed
     assert_equal([0, 0], %w[retry dead].map { |set| server.run("ZCARD", set) })
