@@ -89,7 +89,7 @@ impl Scene {
         scene.await_queues();
         sleep(SLOWING_DOWN);
         let list: String = scene.servers.master().run(&["CLIENT", "LIST", "TYPE", "pubsub"]);
-        let at_rest = scene.cost_of(|_| sleep(WINDOW));
+        let at_rest = scene.cost_at_rest();
         let (threads, descriptors) = (scene.sum("threads"), scene.sum("descriptors"));
         let mut recovery = Duration::ZERO;
         let cost = scene.cost_of(|scene| {
@@ -189,6 +189,18 @@ impl Scene {
             work: after.work - before.work,
             connects: after.connects - before.connects,
             thread_starts: after.thread_starts - before.thread_starts,
+        }
+    }
+
+    /// Measures again if the window has taken too long. The machine has then kept the test from
+    /// running, and the load would seem so low that no later window could match it.
+    fn cost_at_rest(&mut self) -> Cost {
+        let end = Instant::now() + 5 * WINDOW;
+        loop {
+            let cost = self.cost_of(|_| sleep(WINDOW));
+            if cost.seconds < 1.2 * WINDOW.as_secs_f64() || Instant::now() >= end {
+                return cost;
+            }
         }
     }
 
