@@ -82,7 +82,7 @@ class JobBacklogsTest < JobsCase
     worker("a")
     open_all
     50.times { |key| enqueue("Hourly", "a", key, key + 100, key:) }
-    eventually("at rest") { server.run("ZCARD", "portalock:parked:resting") == 100 }
+    await_count(100, "at rest") { server.run("ZCARD", "portalock:parked:resting") }
     pings = connections = nil
     took = seconds do
       server.run("CONFIG", "RESETSTAT")
@@ -95,7 +95,7 @@ class JobBacklogsTest < JobsCase
     assert_operator connections, :<=, 3
     server.run("DEL", *server.run("KEYS", "*-lock-hold"))
     bring_forward("portalock:parked:resting")
-    eventually("all jobs") { KINDS.all? { |kind| ids("ends", kind).size == 100 } }
+    await_ends(100)
     await_no_lines
   end
 
@@ -115,7 +115,7 @@ class JobBacklogsTest < JobsCase
     assert_equal 32, server.run("LLEN", "queue:#{own("a")}")
     open_all
     worker("b", queue: "a")
-    eventually("all jobs") { KINDS.all? { |kind| ids("ends", kind).size == 90 } }
+    await_ends(90)
     KINDS.each { |kind| assert_equal [*0...90], ids("begins", kind).group_by { _1 / 3 }.sort.flat_map(&:last) }
   end
 

@@ -14,8 +14,10 @@ class JobsCase < PortalockTest
 
     def initialize(url, script)
       @dir = Dir.mktmpdir("portalock-jobs")
-      command = [*DIE_WITH_PARENT, RbConfig.ruby, "-I", "#{PortalockTest::GEM}/lib", "#{__dir__}/#{script}"]
-      @io = IO.popen({ "REDIS_URL" => url, "PORTALOCK_URL" => nil }, command, "r+", chdir: @dir, err: %i[child out])
+      # Some keys are not ASCII, and most containers have no locale.
+      command = [*DIE_WITH_PARENT, RbConfig.ruby, "-EUTF-8", "-I", "#{PortalockTest::GEM}/lib", "#{__dir__}/#{script}"]
+      env = { "REDIS_URL" => url, "PORTALOCK_URL" => nil }
+      @io = IO.popen(env, command, "r+:UTF-8", chdir: @dir, err: %i[child out])
       Minitest.after_run { @io.close || FileUtils.rm_rf(@dir) }
     end
 
@@ -78,7 +80,21 @@ class JobsCase < PortalockTest
     server.run("ZRANGE", "retry", 0, -1).each { |job| server.run("ZADD", "retry", "XX", 0, job) }
   end
 
-  def await_parked(count) = eventually("#{count} parked") { server.run("ZCARD", "schedule") == count * KINDS.size }
+  # Waits until the block returns +goal+. The time limit begins anew at each step towards it, because a busy machine
+  # needs long for hundreds of jobs.
+  def await_count(goal, what)
+    reached = -1
+    until reached == goal
+      reached = eventually("#{goal} #{what} (#{reached} so far)") do
+        count = yield
+        count if count.between?(reached + 1, goal)
+      end
+    end
+  end
+
+  def await_parked(count) = await_count(count * KINDS.size, "parked") { server.run("ZCARD", "schedule") }
+
+  def await_ends(count) = KINDS.each { |kind| await_count(count, "ends of #{kind}") { ids("ends", kind).size } }
 
   # Waits until the keys for parked jobs are gone. Ignores the counter of sequence numbers, which stays, and the keys
   # that expire later: the receipts of requests, and the sequence numbers of interrupted jobs.
@@ -88,7 +104,7 @@ class JobsCase < PortalockTest
 
   def touch(id) = KINDS.each { |kind| FileUtils.touch(path("#{kind}-#{id}")) }
 
-  def journal = File.readlines(path("journal")).map(&:split)
+  def journal = File.readlines(path("journal"), encoding: "UTF-8").map(&:split)
 
   def lines(verb, id) = journal.select { |line| line[0] == verb && line[1].end_with?("-#{id}") }
 
