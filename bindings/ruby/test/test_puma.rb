@@ -25,7 +25,7 @@ class PumaTest < PortalockTest
     File.write("#{@dir}/config.ru", APPLICATION)
     @puma = spawn({ "URL" => server.url }, *DIE_WITH_PARENT, *%w[puma --preload -w 2 -t 5:5 -b unix://socket -I],
                   "#{GEM}/lib", chdir: @dir, pgroup: true, %i[out err] => "#{@dir}/log")
-    eventually("two workers", seconds: 60) { File.read("#{@dir}/log").scan("booted").size == 2 }
+    eventually("two workers", seconds: 60) { File.binread("#{@dir}/log").scan("booted").size == 2 }
   end
 
   def teardown
@@ -50,6 +50,6 @@ class PumaTest < PortalockTest
     assert_equal 2, workers.uniq.size
     assert_equal ["false"], took_over.uniq
     assert_equal [@puma], client.holders("master", timeout: LONG).select(&:held?).map(&:pid)
-    refute_includes File.read("#{@dir}/log"), "@portalock"
+    refute_includes File.binread("#{@dir}/log"), "@portalock"
   end
 end
