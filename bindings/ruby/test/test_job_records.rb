@@ -20,7 +20,7 @@ class JobRecordsTest < JobsCase
       application.run("enqueue_credits(#{own("a").inspect}, #{id}, :#{on_conflict}, 10)")
       eventually("a job for each thread") { lines("fetched", 0).size >= 10 }
       holder.release
-      await_count(40, "ends") { lines("ends", 0).size }
+      eventually("40 ends", seconds: 3 * LONG) { lines("ends", 0).size == 40 }
       assert_equal 40, balance(id)
       assert_no_job_has_failed
     end
