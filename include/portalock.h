@@ -1215,7 +1215,7 @@ pl_event_type pl_event_type_of(const struct pl_event *event);
 
 /**
  * Returns the lock of an event; `NULL` for `PL_EVENT_OVERFLOW`. If another thread has freed the lock since,
- * functions refuse it with `PL_INVALID`.
+ * functions refuse it with `PL_INVALID`. No new lock gets the same handle until the event is freed.
  */
 struct pl_lock *pl_event_lock(const struct pl_event *event);
 

@@ -66,7 +66,7 @@ impl Lock {
         }
     }
 
-    pub(super) fn handle(&self) -> &Handle {
+    pub(crate) fn handle(&self) -> &Handle {
         self.core.handle()
     }
 

@@ -5,6 +5,7 @@
 //! freed before, or that is of another kind, and refuses it.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::mem::ManuallyDrop;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
@@ -36,6 +37,21 @@ impl<O: Opaque> Slot<O> {
         self.generation.load(Ordering::Acquire) != Generation::now().number()
     }
 
+    fn handle(&self) -> *mut O {
+        std::ptr::from_ref(self).cast_mut().cast()
+    }
+
+    fn fill(&self, value: O::Inner) -> *mut O {
+        *self.inner.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(value));
+        self.handle()
+    }
+
+    fn allow_reuse(&'static self) {
+        if let Ok((freed, _)) = O::freed().get_or_make(|| Ok(Mutex::default())) {
+            lock(freed).push_back(self);
+        }
+    }
+
     fn read(&self) -> Result<RwLockReadGuard<'_, Option<Arc<O::Inner>>>> {
         if self.is_foreign() {
             let text = "a parent of this process made it before the fork; make a new client";
@@ -62,12 +78,46 @@ pub trait Opaque: Sized + 'static {
 }
 
 pub(super) fn make<O: Opaque>(value: O::Inner) -> *mut O {
-    let slot = reusable_slot::<O>().unwrap_or_else(|| {
+    empty_slot().fill(value)
+}
+
+/// Like [`make`], but the slot is reused only after its [`ReservedAddress`] is dropped. The value
+/// has to keep that, and the handle has to be freed with [`take_reserved`].
+pub(super) fn make_reserved<O: Opaque>(
+    value: impl FnOnce(ReservedAddress<O>) -> O::Inner,
+) -> *mut O {
+    let slot = empty_slot();
+    slot.fill(value(ReservedAddress(slot)))
+}
+
+/// Keeps a handle's address from being reused, even after the handle is freed.
+pub(super) struct ReservedAddress<O: Opaque>(&'static Slot<O>);
+
+impl<O: Opaque> ReservedAddress<O> {
+    pub(super) fn handle(&self) -> *mut O {
+        self.0.handle()
+    }
+}
+
+impl<O: Opaque> Drop for ReservedAddress<O> {
+    fn drop(&mut self) {
+        if !self.0.is_foreign() {
+            self.0.allow_reuse();
+        }
+    }
+}
+
+impl<O: Opaque> fmt::Debug for ReservedAddress<O> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.handle().fmt(f)
+    }
+}
+
+fn empty_slot<O: Opaque>() -> &'static Slot<O> {
+    reusable_slot().unwrap_or_else(|| {
         let generation = AtomicU32::new(Generation::now().number());
         Box::leak(Box::new(Slot { kind: O::KIND, generation, inner: RwLock::new(None) }))
-    });
-    *slot.inner.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(value));
-    std::ptr::from_ref(slot).cast_mut().cast()
+    })
 }
 
 /// Returns a freed slot that may be used again, if there is one.
@@ -147,17 +197,20 @@ fn locked_for_ever<O: Opaque>() -> Error {
 /// of this process made is leaked: its destructor could wait for a thread that does not exist in
 /// this process.
 pub(super) fn take<O: Opaque>(handle: *mut O) -> Option<Arc<O::Inner>> {
+    let value = take_reserved(handle)?;
+    slot_of(handle.cast_const()).ok()?.allow_reuse();
+    Some(value)
+}
+
+/// Like [`take`], for a handle from [`make_reserved`].
+pub(super) fn take_reserved<O: Opaque>(handle: *mut O) -> Option<Arc<O::Inner>> {
     let slot = slot_of(handle.cast_const()).ok()?;
     if slot.is_foreign() {
         let value = slot.inner.try_write().ok().and_then(|mut inner| inner.take());
         let _ = value.map(ManuallyDrop::new);
         return None;
     }
-    let value = slot.inner.write().unwrap_or_else(PoisonError::into_inner).take()?;
-    if let Ok((freed, _)) = O::freed().get_or_make(|| Ok(Mutex::default())) {
-        lock(freed).push_back(slot);
-    }
-    Some(value)
+    slot.inner.write().unwrap_or_else(PoisonError::into_inner).take()
 }
 
 /// Connects a C type with the Rust type behind its handles.

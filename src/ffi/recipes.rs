@@ -40,7 +40,7 @@ pub extern "C" fn pl_semaphore_new(
         check_place("lock", lock)?;
         let made =
             get(client)?.semaphore(text("the name", name)?, permits, lock_options(options)?)?;
-        put("lock", lock, handle_of(made)?)
+        put("lock", lock, handle_of(made))
     })
 }
 
@@ -85,7 +85,7 @@ pub extern "C" fn pl_places_new(
     guard(error, || {
         check_place("lock", lock)?;
         let made = get(client)?.places(text("the name", name)?, places, lock_options(options)?)?;
-        put("lock", lock, handle_of(made)?)
+        put("lock", lock, handle_of(made))
     })
 }
 
@@ -117,7 +117,7 @@ pub extern "C" fn pl_lockset_new(
     guard(error, || {
         check_place("lock", lock)?;
         let locks = entries(names, modes, count)?;
-        put("lock", lock, handle_of(get(client)?.lock_set(locks, lock_options(options)?)?)?)
+        put("lock", lock, handle_of(get(client)?.lock_set(locks, lock_options(options)?)?))
     })
 }
 

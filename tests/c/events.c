@@ -435,6 +435,37 @@ static void free_while_waiting(pl_client *client)
     ANSWERS(PL_INVALID, pl_client_event_fd(client, &fd, &error));
 }
 
+/* Makes and frees far more locks than it takes to reuse a handle. Returns whether one of them had this handle. */
+static bool is_reused(const pl_client *client, const pl_lock *freed)
+{
+    bool is_found = false;
+    for (int i = 0; i < 3000; i++) {
+        pl_lock *other = check_lock(client, "other");
+        is_found |= other == freed;
+        pl_lock_free(other);
+    }
+    return is_found;
+}
+
+static void an_event_never_leads_to_a_newer_lock(const char *url)
+{
+    int fd;
+    pl_client *client = check_client(url);
+    pl_lock *locks[2] = {check_lock(client, "late"), NULL};
+    ANSWERS(PL_OK, pl_semaphore_new(client, "late permit", 2, NULL, &locks[1], &error));
+    ANSWERS(PL_OK, pl_client_event_fd(client, &fd, &error));
+    for (int i = 0; i < 2; i++) {
+        ANSWERS(PL_OK, pl_lock_acquire_start(locks[i], PL_MODE_NONE, 60000, nobody, &error));
+        pl_event *grant = next(client);
+        pl_lock_free(locks[i]);
+        CHECK(pl_event_lock(grant) == locks[i] && !is_reused(client, locks[i]));
+        pl_event_free(grant);
+        /* A handle that was never reused would be a leak. */
+        CHECK(is_reused(client, locks[i]));
+    }
+    pl_client_free(client);
+}
+
 int main(int argc, char **argv)
 {
     CHECK(argc == 2);
@@ -447,5 +478,6 @@ int main(int argc, char **argv)
     free_while_waiting(client);
     refused_calls_keep_the_lock(argv[1]);
     verify_and_release_by_events(argv[1]);
+    an_event_never_leads_to_a_newer_lock(argv[1]);
     return 0;
 }

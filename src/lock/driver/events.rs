@@ -4,8 +4,10 @@
 //! events.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Debug;
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -37,11 +39,16 @@ pub struct Event {
     pub tag: usize,
     /// The latest acquire of the lock at the time of the event.
     pub(super) hold: HoldId,
+    pub(crate) tag_owner: Option<Arc<TagOwner>>,
 }
+
+/// Keeps a lock's tag from being given to another lock. Each event shares it, so that a program
+/// which handles an event late cannot take it for that of a newer lock.
+pub(crate) type TagOwner = dyn Debug + Send + Sync + RefUnwindSafe;
 
 impl Event {
     fn without_lock(kind: EventKind) -> Self {
-        Self { kind, name: String::new(), tag: 0, hold: HoldId(0) }
+        Self { kind, name: String::new(), tag: 0, hold: HoldId(0), tag_owner: None }
     }
 
     fn is_grant_of(&self, hold: HoldId) -> bool {
@@ -391,7 +398,7 @@ mod tests {
     use crate::base::loss::LossReason;
 
     fn event(tag: usize) -> Event {
-        Event { kind: EventKind::Acquired(Ok(())), name: "name".into(), tag, hold: HoldId(1) }
+        Event { tag, hold: HoldId(1), ..Event::without_lock(EventKind::Acquired(Ok(()))) }
     }
 
     fn notice(tag: usize) -> Event {
