@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::error::{Error, Result, Status};
+use super::threads::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -53,7 +54,7 @@ impl Cancellation {
         let until = Instant::now() + span;
         while Instant::now() < until {
             self.check()?;
-            std::thread::sleep(self.next_wait(until));
+            sleep(self.next_wait(until));
         }
         Ok(())
     }

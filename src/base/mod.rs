@@ -23,6 +23,7 @@ pub(crate) mod passing;
 pub(crate) mod pauses;
 pub(crate) mod pem_source;
 pub(crate) mod pruning;
+mod pthread;
 pub(crate) mod random;
 pub(crate) mod stats;
 pub(crate) mod threads;

@@ -12,6 +12,7 @@ use super::connector::{Connector, Via};
 use crate::base::backoff::Backoff;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
+use crate::base::threads::sleep;
 use crate::connection::session::Orphan;
 use crate::protocol::Names;
 use crate::redis::resp::{Answer, Commands, Frame, Reason};
@@ -135,7 +136,7 @@ impl Orphans {
                     queue.patience.advance();
                     queue.waiting.extend(later);
                 }
-                std::thread::sleep(PAUSE);
+                sleep(PAUSE);
             }
         }
     }

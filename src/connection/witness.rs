@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::connector::Via;
 use super::pool::Pool;
 use crate::base::error::{Result, Status};
+use crate::base::threads::sleep;
 use crate::connection::session::Eviction;
 use crate::protocol::{Names, eviction};
 use crate::redis::resp::Commands;
@@ -77,7 +78,7 @@ fn is_killed(bystander: &mut BlockingConnection, name: &str) -> Result<bool> {
     if !is_ended(BlockingConnection::open(bystander.server(), bystander.address(), until)?, name)? {
         return Ok(false);
     }
-    std::thread::sleep(AFTERMATH);
+    sleep(AFTERMATH);
     bystander.set_deadline(Instant::now() + OPERATOR_WAIT);
     Ok(bystander.round_trip().is_ok())
 }
@@ -95,7 +96,7 @@ fn is_ended(mut blocking: BlockingConnection, name: &str) -> Result<bool> {
     blocking.send(commands);
     while !blocking.is_over() {
         match blocking.round_trip() {
-            Ok(_) => std::thread::sleep(OPERATOR_WAIT / 100),
+            Ok(_) => sleep(OPERATOR_WAIT / 100),
             Err(error) if error.status() == Status::Disconnected => return Ok(true),
             Err(_) if blocking.is_over() => break,
             Err(error) => return Err(error),

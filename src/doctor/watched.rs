@@ -1,12 +1,12 @@
 //! Asks whether sentinels watch a server. Each one subscribes to a channel at all servers that it
 //! watches.
 
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::ask::questions;
 use super::finding::Finding;
 use crate::base::error::Result;
+use crate::base::threads::sleep;
 use crate::redis::resp::{Reply, SENTINELS_CHANNEL};
 use crate::redis::server::BlockingConnection;
 use crate::routing::Target;

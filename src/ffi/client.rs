@@ -43,7 +43,7 @@ pub extern "C" fn pl_client_new(
 ) -> pl_status {
     guard(error, || {
         check_place("client", client)?;
-        let made = Client::new(text("the URL", url)?, client_options(options)?)?;
+        let made = Client::for_any_language(text("the URL", url)?, client_options(options)?)?;
         put("client", client, make(made))
     })
 }

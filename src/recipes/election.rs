@@ -1,7 +1,6 @@
 //! An election: the leader is the holder of a lock, and the other candidates wait for it.
 
 use std::sync::Arc;
-use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use crate::api::{Client, EventKind, Lock};
@@ -9,6 +8,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::Loss;
 use crate::base::oneshot::Oneshot;
 use crate::base::options::{LockOptions, Wait};
+use crate::base::threads::ThreadId;
 use crate::protocol::Mode;
 use crate::runtime::{Awaiting, KeepAlive, spawn};
 
@@ -77,7 +77,7 @@ impl Client {
         let ((end, ended), (start, started)) = (Oneshot::with_sender(), Oneshot::with_sender());
         let candidate = Candidate { lock: lock.clone(), client: client.clone(), wait };
         let work = move || {
-            start.send(thread::current().id());
+            start.send(ThreadId::current());
             candidate.run(tell);
             drop(end);
         };

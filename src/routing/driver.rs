@@ -16,7 +16,7 @@ use super::target::Target;
 use crate::base::cancellation::Cancellation;
 use crate::base::error::Result;
 use crate::base::oneshot::Oneshot;
-use crate::base::threads::spawn_finder;
+use crate::base::threads::{sleep, spawn_finder};
 use crate::redis::server::Server;
 use crate::redis::transport::{Address, Location};
 
@@ -128,8 +128,7 @@ impl Target {
                 // Sleep before reporting a failure, so that callers who come meanwhile wait for
                 // this worker. A refused connection fails at once, so each caller would otherwise
                 // start a new thread.
-                let timeout = ask_node_timeout(&target.node(node))
-                    .inspect_err(|_| std::thread::sleep(SPACING));
+                let timeout = ask_node_timeout(&target.node(node)).inspect_err(|_| sleep(SPACING));
                 target.drive(|router, now| router.node_timeout_reported(&worker, timeout, now));
             }
         })
@@ -143,9 +142,7 @@ impl Target {
         loop {
             let Some(step) = self.router.lock().next_node(Instant::now()) else { return };
             match step {
-                NodeStep::Wait(until) => {
-                    std::thread::sleep(until.saturating_duration_since(Instant::now()))
-                }
+                NodeStep::Wait(until) => sleep(until.saturating_duration_since(Instant::now())),
                 NodeStep::Ask(question) => {
                     let ranges = ask_slots(&self.node(&question.node));
                     self.drive(|router, now| router.slots_reported(&question, ranges, now));

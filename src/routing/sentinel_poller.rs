@@ -10,6 +10,7 @@ use super::router::{MasterReport, Poller, SPACING, SentinelReply};
 use super::sentinels::{SENTINEL_WAIT, Sentinels};
 use crate::base::error::{Result, Status};
 use crate::base::mutex::lock;
+use crate::base::threads::sleep;
 use crate::redis::server::BlockingConnection;
 
 /// A poller replaces a connection that it has not used for this time. That happens only if the
@@ -39,7 +40,7 @@ impl<'a> SentinelPoller<'a> {
     pub(super) fn listen(&mut self, index: usize, until: Instant) {
         self.connection.take_if(|connection| connection.index != index);
         let Some(SentinelConnection { blocking, is_subscribed, .. }) = &mut self.connection else {
-            return std::thread::sleep(until.saturating_duration_since(Instant::now()));
+            return sleep(until.saturating_duration_since(Instant::now()));
         };
         if self.sentinels.subscribes.load(Ordering::Relaxed)
             && !std::mem::replace(is_subscribed, true)
@@ -53,7 +54,7 @@ impl<'a> SentinelPoller<'a> {
                 matches!(error.status(), Status::Denied | Status::Server | Status::Unsupported);
             self.sentinels.subscribes.fetch_and(!is_denied, Ordering::Relaxed);
             self.connection = None;
-            std::thread::sleep(SPACING);
+            sleep(SPACING);
         }
     }
 

@@ -3,10 +3,10 @@
 
 use std::collections::HashMap;
 use std::sync::Mutex;
-use std::thread::{self, ThreadId};
 
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
+use crate::base::threads::ThreadId;
 
 type Waits = Mutex<HashMap<ThreadId, ThreadId>>;
 
@@ -20,7 +20,7 @@ impl Awaiting {
     /// thread, or waits for it, directly or through others.
     pub(crate) fn begin(other: ThreadId) -> Option<Self> {
         let (waits, _) = WAITS.get_or_make(|| Ok(Waits::default())).ok()?;
-        let (own, mut known) = (thread::current().id(), lock(waits));
+        let (own, mut known) = (ThreadId::current(), lock(waits));
         if std::iter::successors(Some(&other), |thread| known.get(thread)).any(|it| *it == own) {
             return None;
         }
@@ -31,6 +31,6 @@ impl Awaiting {
 
 impl Drop for Awaiting {
     fn drop(&mut self) {
-        lock(self.0).remove(&thread::current().id());
+        lock(self.0).remove(&ThreadId::current());
     }
 }

@@ -2,9 +2,7 @@
 //! held locks.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
-use std::thread::{self, ThreadId};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use super::awaiting::Awaiting;
@@ -13,6 +11,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
 use crate::base::oneshot::{self, Oneshot};
+use crate::base::threads::ThreadId;
 
 /// The limit of [`Dispatched::await_briefly`]. The header states this number.
 const CALLBACK_WAIT: Duration = Duration::from_millis(100);
@@ -22,7 +21,28 @@ struct Job {
     end: oneshot::Sender<()>,
 }
 
-static JOBS: PerProcess<Sender<Job>> = PerProcess::new();
+/// The jobs that wait for the thread. A channel would register a thread-local destructor, which
+/// waits for the dynamic loader's lock.
+#[derive(Default)]
+struct Jobs {
+    queue: Mutex<Vec<Job>>,
+    added: Condvar,
+}
+
+impl Jobs {
+    fn add(&self, job: Job) {
+        lock(&self.queue).push(job);
+        self.added.notify_one();
+    }
+
+    /// Waits until there is a job, and takes all that there are.
+    fn take_all(&self) -> Vec<Job> {
+        let mut queue = lock(&self.queue).wait_while(&self.added, None, |queue| queue.is_empty());
+        std::mem::take(&mut queue)
+    }
+}
+
+static JOBS: PerProcess<Jobs> = PerProcess::new();
 
 /// The thread that runs the jobs.
 static THREAD: PerProcess<ThreadId> = PerProcess::new();
@@ -52,7 +72,7 @@ impl Dispatched {
             return;
         };
         let is_behind = lock(overdue).as_ref().is_some_and(|job| job.0.has_sender());
-        if is_behind || dispatch_thread() == Some(thread::current().id()) {
+        if is_behind || dispatch_thread() == Some(ThreadId::current()) {
             return;
         }
         if self.0.wait_for(CALLBACK_WAIT).is_none() {
@@ -71,29 +91,24 @@ pub(crate) fn prepare_dispatch() {
 /// order.
 pub(crate) fn dispatch(work: Box<dyn FnOnce() + Send>) -> Dispatched {
     let (end, ended) = Oneshot::with_sender();
-    if !jobs().is_ok_and(|jobs| jobs.send(Job { work, end }).is_ok()) {
-        log::error!("a callback is not called: its thread is gone");
+    match jobs() {
+        Ok(jobs) => jobs.add(Job { work, end }),
+        Err(error) => log::error!("a callback is not called: {error}"),
     }
     Dispatched(ended)
 }
 
-fn jobs() -> Result<&'static Sender<Job>> {
-    let mut receiver = None;
-    let make = || {
-        let (sender, jobs) = channel();
-        receiver = Some(jobs);
-        Ok(sender)
-    };
-    let (sender, is_new) = JOBS.get_or_make(make)?;
-    if is_new && let Some(jobs) = receiver {
+fn jobs() -> Result<&'static Jobs> {
+    let (jobs, is_new) = JOBS.get_or_make(|| Ok(Jobs::default()))?;
+    if is_new {
         spawn_when_possible("portalock-call", move || run(jobs));
     }
-    Ok(sender)
+    Ok(jobs)
 }
 
-fn run(jobs: Receiver<Job>) {
-    let _ = THREAD.get_or_make(|| Ok(thread::current().id()));
-    for job in jobs {
+fn run(jobs: &Jobs) {
+    let _ = THREAD.get_or_make(|| Ok(ThreadId::current()));
+    for job in std::iter::repeat_with(|| jobs.take_all()).flatten() {
         if catch_unwind(AssertUnwindSafe(job.work)).is_err() {
             log::error!("a callback panicked");
         }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::base::random::unique_id;
+
 /// How many timers are served before the sockets get their turn. Thousands of started acquires can
 /// be due together.
 const DUE_AT_ONCE: usize = 256;
@@ -92,7 +94,7 @@ impl CheckPhases {
     /// Starts at a random point of the health check interval, so that different processes do not
     /// all send their health checks at the same time.
     pub(super) fn new() -> Self {
-        let group = getrandom::u32().unwrap_or_else(|_| std::process::id());
+        let group = unique_id() as u32;
         Self(AtomicU32::new(group.wrapping_mul(Self::GROUP)))
     }
 

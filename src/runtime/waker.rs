@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use super::retries::retry_later;
 use super::socket_pairs::{Pair, SparePairs};
+use crate::base::mutex_order::check_may_block;
 use crate::redis::transport::{Sockets, await_any};
 
 /// The waker of one thread for one wait.
@@ -38,6 +39,7 @@ impl Waker {
     /// Sleeps until one of these happens: another thread calls `wake`, a socket can be read, a
     /// socket whose `write` is `true` can be written, or `until` has come. Can return early.
     pub(crate) fn sleep(&self, sockets: &Sockets, write: [bool; 2], until: Option<Instant>) {
+        check_may_block();
         let span = until.map(|until| until.saturating_duration_since(Instant::now()));
         let is_woken = await_any(sockets, write, Some(&self.pair.receiver), span);
         self.sleeps.store(false, Ordering::SeqCst);

@@ -3,6 +3,7 @@
 //! connection itself.
 
 use std::cell::RefCell;
+use std::mem::ManuallyDrop;
 use std::sync::{Condvar, Weak};
 
 /// The condition variable on which the threads of one lock object wait.
@@ -10,14 +11,17 @@ type Sleepers = Weak<dyn AsRef<Condvar>>;
 
 thread_local! {
     /// The wake-ups that this thread has put off. `None` while it wakes others at once.
-    static PUT_OFF: RefCell<Option<Vec<Sleepers>>> = const { RefCell::new(None) };
+    ///
+    /// It must have no destructor, because registering one waits for the dynamic loader's lock.
+    /// Nothing leaks, since [`Wakeups`] always takes the list out again.
+    static PUT_OFF: ManuallyDrop<RefCell<Option<Vec<Sleepers>>>> =
+        const { ManuallyDrop::new(RefCell::new(None)) };
 }
 
 /// Wakes these threads: at once, or when the [`Wakeups`] of the calling thread are dropped.
 pub(crate) fn wake(sleepers: Sleepers) {
     let mut due = Some(sleepers);
-    // `try_with` fails in a thread that is ending. The sleepers are then woken at once.
-    let _ = PUT_OFF.try_with(|list| {
+    PUT_OFF.with(|list| {
         if let Some(list) = &mut *list.borrow_mut() {
             list.extend(due.take());
         }
@@ -39,14 +43,14 @@ pub(crate) struct Wakeups(());
 
 impl Wakeups {
     pub(crate) fn put_off() -> Self {
-        let _ = PUT_OFF.try_with(|list| _ = list.borrow_mut().get_or_insert_default());
+        PUT_OFF.with(|list| _ = list.borrow_mut().get_or_insert_default());
         Self(())
     }
 }
 
 impl Drop for Wakeups {
     fn drop(&mut self) {
-        if let Ok(Some(list)) = PUT_OFF.try_with(RefCell::take) {
+        if let Some(list) = PUT_OFF.with(|list| list.take()) {
             for wakeup in list {
                 wake_now(wakeup);
             }

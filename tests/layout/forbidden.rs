@@ -32,3 +32,11 @@ fn the_order_of_mutexes_is_checked_for_each_locking_and_each_cell() {
     let exempt = ["src/bin", "src/base/mutex.rs", "src/base/once.rs"];
     forbid("src", &exempt, &[".lock().unwrap", "once_cell::race"], "use base::mutex or base::once");
 }
+
+/// `check_may_block` sees only the sleeps and joins of that module. The sleep in src/base/mutex.rs
+/// waits for a mutex, so the order of mutexes covers it.
+#[test]
+fn the_library_starts_joins_and_suspends_threads_through_one_module() {
+    let exempt = ["src/bin", "src/base/mutex.rs", "src/base/pthread.rs", "src/base/threads.rs"];
+    forbid("src", &exempt, &["std::thread", "thread::sleep", "JoinHandle"], "use base::threads");
+}

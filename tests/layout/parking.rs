@@ -1,5 +1,5 @@
 //! On macOS, a thread that parks before and after a fork crashes. src/base/oneshot.rs has the safe
-//! way to wait.
+//! way to wait. On every system, a child hangs at a `Once` that was running during the fork.
 //!
 //! A contended `RwLock` can still park: if one thread reads an object while another frees it,
 //! changes its options or begins an acquire. That would have to happen to the forking thread both
@@ -19,14 +19,9 @@ const PARKING: [&str; 8] = [
     "parking_lot",
 ];
 
-const EXEMPT: [&str; 4] = [
+const EXEMPT: [&str; 2] = [
     // The guard, which is the command's only fork, has one thread.
     "src/bin",
-    // Only a thread that each process starts for itself receives from the channel.
-    "src/runtime/dispatch.rs",
-    // Its `Once` is complete before the library does anything else, so a child does not wait for it
-    // again.
-    "src/base/fork.rs",
     // Only the simulator has this file.
     "src/redis/resp/catalog.rs",
 ];

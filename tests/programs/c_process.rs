@@ -6,16 +6,17 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use portalock::Wait;
 
 use crate::support::locks::lone_lock;
-use crate::support::program::Program;
+use crate::support::process::succeed;
+use crate::support::program::{Program, Recipe};
 use crate::support::timing::at_most;
 use crate::support::tls::{Authority, Secure};
-use crate::support::{Server, is_alive, process_state, signal, wait_until};
+use crate::support::{Server, is_alive, process_state, signal, skip, wait_until};
 
 const LONG: Duration = Duration::from_secs(10);
 /// How long a lock may stay held after the death of its holder.
@@ -190,6 +191,39 @@ fn a_fork_of_a_busy_process_causes_no_deadlock() {
     let server = Server::start();
     let program = forks();
     program.run(&server, &[&server.url(), "many"]);
+}
+
+fn fork_beside_the_first_call(moment: &str) {
+    let server = Server::start();
+    let program = Program::compile("tests/c/first_call_fork.c", &["-lportalock", "-ldl"]);
+    program.run(&server, &[&server.url(), moment]);
+}
+
+#[test]
+fn a_child_can_use_locks_if_it_is_forked_while_the_fork_handlers_are_registered() {
+    fork_beside_the_first_call("before");
+    fork_beside_the_first_call("after");
+}
+
+#[test]
+fn a_child_learns_of_a_loss_if_its_fork_began_before_the_fork_handlers_were_registered() {
+    let glibc = succeed("glibc's version", Command::new("getconf").arg("GNU_LIBC_VERSION"), LONG);
+    if glibc.as_str() < "glibc 2.36" {
+        return skip("before glibc 2.36, pthread_atfork waits for the end of a fork");
+    }
+    fork_beside_the_first_call("around");
+}
+
+#[test]
+fn the_callback_thread_has_its_name_and_a_stack_of_the_promised_or_configured_size() {
+    let describe = |flags: &[&str], configured: &str| {
+        let recipe = Recipe { compiler: "cc", standard: "c11", flags, libraries: &["-lportalock"] };
+        let program = Program::compile_by(&recipe, &["tests/c/thread_stack.c"]);
+        succeed("the program", program.command().env("RUST_MIN_STACK", configured), 6 * LONG)
+    };
+    assert_eq!(describe(&[], ""), "portalock-call 2048");
+    assert_eq!(describe(&[], "5242000"), "portalock-call 5120");
+    assert_eq!(describe(&["-DTHREAD_LOCAL_KB=3000"], ""), "portalock-call 4096");
 }
 
 #[test]

@@ -28,6 +28,15 @@ fn a_plugin_can_be_unloaded_after_it_has_freed_its_objects_in_any_state() {
 }
 
 #[test]
+fn locks_work_and_report_their_loss_while_another_thread_is_inside_dlopen() {
+    let recipe =
+        Recipe { compiler: "cc", standard: "c11", flags: &[], libraries: &["-lportalock", "-ldl"] };
+    let host = Program::compile_by(&recipe, &["tests/c/busy_loader_host.c"]);
+    let plugin = host.compile_plugin(&recipe, "tests/c/busy_loader.c");
+    run(&host, &[plugin.to_str().unwrap()]);
+}
+
+#[test]
 fn an_older_child_handler_frees_objects_in_any_state_and_the_parent_keeps_them() {
     run(&Program::compile("tests/c/fork_handlers.c", SHARED), &["child"]);
 }

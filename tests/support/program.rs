@@ -136,7 +136,11 @@ impl Program {
         for name in ["libportalock.so", "libportalock.so.0"] {
             std::os::unix::fs::symlink(library(), dir.path().join(name)).unwrap();
         }
-        let objects: Vec<_> = sources.iter().map(|source| recipe.object(source)).collect();
+        let mut objects: Vec<_> = sources.iter().map(|source| recipe.object(source)).collect();
+        // A C++ program may have thread-local destructors of its own.
+        if sources.iter().all(|source| source.ends_with(".c")) {
+            objects.push(recipe.object("tests/c/no_thread_destructors.c"));
+        }
         build(
             recipe
                 .command("PORTALOCK_LDFLAGS")
@@ -257,18 +261,21 @@ const SILENCE: Duration = Duration::from_secs(60);
 pub fn await_line(said: &mut BufReader<impl Read + AsRawFd>, wanted: &str) -> Vec<String> {
     let mut lines = Vec::new();
     loop {
-        let mut line = String::new();
-        assert!(says_more(said), "the program writes nothing before {wanted:?}: {lines:?}");
-        assert_ne!(
-            said.read_line(&mut line).unwrap(),
-            0,
-            "the program ends before {wanted:?}: {lines:?}"
-        );
+        let Some(line) = next_line(said) else {
+            panic!("the program ends or writes nothing before {wanted:?}: {lines:?}");
+        };
+        let is_wanted = line.contains(wanted);
         lines.push(line.trim_end().to_owned());
-        if line.contains(wanted) {
+        if is_wanted {
             return lines;
         }
     }
+}
+
+/// Returns the next line of a program with its line break, or `None` if it has ended or is stuck.
+pub fn next_line(said: &mut BufReader<impl Read + AsRawFd>) -> Option<String> {
+    let mut line = String::new();
+    (says_more(said) && said.read_line(&mut line).unwrap() != 0).then_some(line)
 }
 
 fn says_more(said: &BufReader<impl Read + AsRawFd>) -> bool {

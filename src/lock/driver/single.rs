@@ -15,6 +15,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::oneshot::{Oneshot, Sender};
 use crate::base::options::Wait;
+use crate::base::threads::sleep;
 use crate::connection::Connection;
 use crate::connection::session::{
     AttemptId, Inquirer, Inquiry, Orphan, Question, Response, WriterSign,
@@ -240,7 +241,7 @@ impl LockCore {
                 // Poll seldom: the keep-alive thread may have thousands of these operations.
                 return Progress::Pending(Some(Instant::now() + Duration::from_millis(50)));
             }
-            std::thread::sleep(Duration::from_millis(2));
+            sleep(Duration::from_millis(2));
         }
         Progress::Ended(self.inner().unremoved.take().map_or(Ok(()), |error| Err(*error)))
     }
