@@ -51,7 +51,8 @@ public:
     }
 
     /// Releases the lock. No callback runs after this. If a callback is running, the destructor waits until
-    /// it returns. No other thread may be in a member function, except the thread of that callback.
+    /// it returns. No other thread may be in a member function, except the thread of that callback. If the callback
+    /// is waiting to lock this object, that call fails with errc::cancelled, and later ones fail with errc::invalid.
     [[PORTALOCK_ABI]] ~mutex() = default;
     /// Takes the lock over. The other object is empty after this.
     [[PORTALOCK_ABI]] mutex(mutex &&) noexcept = default;
@@ -116,6 +117,9 @@ public:
     ///   earlier readers, so that it loses at most one second of its limit. A single attempt fails instead.
     /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. Once
     ///   any read of the grant was released in another thread, that works only without a limit, and up to 8 reads deep.
+    /// - Nobody joins a grant that is lost. An inner read then waits until its timeout, and without a timeout it fails
+    ///   with errc::lost after 10 s. But if this object has a limit, or any of its reads was ever released in another
+    ///   thread, the inner read keeps waiting for the end of the outer one. See "Read locks" in docs/cpp.md.
     [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }

@@ -5,6 +5,13 @@ inline namespace PORTALOCK_RELEASE {
 
 using steady = std::chrono::steady_clock;
 
+/// Says whether the calling thread is the library's callback thread. Shared libraries have to agree on it.
+[[gnu::visibility("default")]] inline bool &is_callback_thread() noexcept
+{
+    static thread_local bool has_run_callback = false;
+    return has_run_callback;
+}
+
 /// One acquire of a thread. Lives until the call returns.
 struct want {
     pl_mode mode;
@@ -13,6 +20,7 @@ struct want {
     std::uint64_t epoch = 0;
     /// Whether a hold_guard will own the grant.
     bool is_guarded = false;
+    bool is_from_callback = is_callback_thread();
     /// How many acquires the object had begun in the library when this waiter came.
     std::uint64_t begun_before = 0;
     want *next = nullptr;
@@ -164,8 +172,21 @@ public:
     }
     turnstile(const turnstile &) = delete;
     turnstile &operator=(const turnstile &) = delete;
-    /// Waits first for a callback that is running, because it may still use this object.
-    ~turnstile() { handle_.reset(); }
+    /// Freeing the handle waits for a callback that is running, because it may still use this object. A callback that
+    /// waits for its turn would never return, so that wait is cancelled first. Other threads are left asleep: a program
+    /// may exit while they wait for a static object, and an exception in one of them would abort it.
+    ~turnstile()
+    {
+        std::unique_lock<std::mutex> guard(mutex_);
+        pl_lock *const closing = handle_.release();
+        while (want *waiter = waiting_callback()) {
+            waiter->stopped = true;
+            waiter->woken.notify_one();
+            changed_.wait_for(guard, std::chrono::milliseconds(1));
+        }
+        guard.unlock();
+        pl_lock_free(closing);
+    }
 
     pl_lock *handle() const noexcept { return handle_.get(); }
 
@@ -178,6 +199,8 @@ public:
         if (is_opaque())
             return ask(pl_hold_acquire, handle(), mine.mode, mine.timeout_ms, &mine.hold);
         std::unique_lock<std::mutex> guard(mutex_);
+        if (mine.is_from_callback && !handle_)
+            return outcome::saying(PL_INVALID, "the lock object is being destroyed");
         overtake_if_due();
         if (phase_ == phase::exclusive && is_held_by_caller() && !owed_.is_excused(hold_))
             return outcome::saying(PL_ACTIVE, held_by_caller);
@@ -211,6 +234,8 @@ public:
         if (!owed.empty() && is_late(owed, only, locker))
             return outcome::overtaken();
         const pl_hold hold = only.value_or(is_counted(hold_) ? hold_ : pl_lock_latest_hold(handle()));
+        if (is_counted(hold))
+            note_who_releases(locker);
         if (is_counted(hold) && has_other_readers()) {
             guard.unlock();
             outcome held = how == leaving::nowait ? believed_held(hold) : still_held(hold, how, confirm_ms);
@@ -286,6 +311,7 @@ public:
         const bool has_lost_turn = !owed_.empty() && is_late(owed_, own, this_thread_mark());
         if (has_lost_turn && is_counted(hold_))
             return;
+        note_who_releases(this_thread_mark());
         if (has_other_readers())
             return remove_reader(this_thread_mark());
         pl_lock_abandon(handle());
@@ -358,11 +384,23 @@ private:
             (mine.is_guarded ? guarded_ : owed_).add(hold_);
     }
 
+    /// Returns whether the calling thread releases a hold that it has acquired itself.
+    bool is_own_release(thread_mark locker) const noexcept
+    {
+        return locker == this_thread_mark() && lockers_.count(locker) != 0;
+    }
+
+    void note_who_releases(thread_mark locker) noexcept
+    {
+        if (phase_ == phase::shared && !is_own_release(locker))
+            has_dispatcher_ = true;
+    }
+
     void remove_reader(thread_mark locker) noexcept
     {
         readers_--;
         const auto listed = lockers_.find(locker);
-        if (listed == lockers_.end() || locker != this_thread_mark())
+        if (!is_own_release(locker))
             is_handed_on_ = true;
         else if (--listed->second == 0)
             lockers_.erase(listed);
@@ -376,6 +414,14 @@ private:
         if (!is_held_by_caller())
             return false;
         return !is_handed_on_ || (!has_limit() && lockers_.find(this_thread_mark())->second < deepest_read);
+    }
+
+    /// Returns whether this reader seems to wait for its own outer read, which is lost. It cannot join a lost grant,
+    /// and the next grant comes only after the outer read has ended. `hold_at_most` ends such a wait by itself.
+    bool is_nested_in_lost_read(const want &mine) noexcept
+    {
+        return wants_to_join(mine) && is_held_by_caller() && !has_dispatcher_ && !has_limit() &&
+               believed_held(hold_).is(errc::lost);
     }
 
     bool is_held_by_caller() const noexcept { return is_counted(hold_) && lockers_.count(this_thread_mark()) != 0; }
@@ -420,6 +466,9 @@ private:
     static constexpr std::chrono::seconds blindly_joinable{1};
     /// A thread with this many reads in the list is taken for one that hands them on.
     static constexpr std::size_t deepest_read = 8;
+    /// How long a read without a timeout waits if it seems to be nested in a lost read. The caller may instead be a
+    /// dispatcher whose workers have not released any read yet, and this gives them the time to do so.
+    static constexpr std::chrono::seconds nested_read_patience{10};
 
     static constexpr const char *held_by_caller = "this thread holds the lock already; locks are not reentrant";
 
@@ -434,8 +483,12 @@ private:
         queue(mine);
         bool in_time = is_over();
         const bool waits = !in_time && may_wait(mine);
+        bool waits_for_itself = false;
         // A cancel may have come while is_over() had the mutex unlocked.
         while (!in_time && may_wait(mine) && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
+            waits_for_itself = !deadline && steady::now() - begun >= nested_read_patience && is_nested_in_lost_read(mine);
+            if (waits_for_itself)
+                break;
             await_change(mine, guard, deadline);
             in_time = is_over();
         }
@@ -448,6 +501,8 @@ private:
             mine.timeout_ms = std::max<std::int64_t>(to_ms(*deadline - steady::now()), 1);
         if (is_cancelled(mine))
             return outcome(PL_CANCELLED);
+        if (waits_for_itself)
+            return outcome::saying(PL_LOST, "this thread has to release its outer read lock before it can read again");
         return in_time ? outcome() : refusal(mine, failure);
     }
 
@@ -557,6 +612,14 @@ private:
         return earlier != &mine;
     }
 
+    want *waiting_callback() const noexcept
+    {
+        want *waiter = first_;
+        while (waiter != nullptr && !waiter->is_from_callback)
+            waiter = waiter->next;
+        return waiter;
+    }
+
     bool is_cancelled(const want &mine) const noexcept
     {
         return mine.stopped || mine.epoch != epoch_;
@@ -619,6 +682,8 @@ private:
     std::map<thread_mark, std::size_t> lockers_;
     /// Whether a read of this grant has ended in another thread than its own. Such a read stays listed.
     bool is_handed_on_ = false;
+    /// Whether that has ever happened, with any grant. The program then has a thread that hands its reads to workers.
+    bool has_dispatcher_ = false;
     steady::time_point since_;
     steady::time_point grace_ends_;
     owed_releases owed_;
@@ -650,6 +715,7 @@ struct turnstile_deleter {
 /// Calls the callable for a loss. `context` points to the callable.
 template <class Callable> void call_lost(void *context, const pl_loss *raw) noexcept
 {
+    is_callback_thread() = true;
     const loss told{static_cast<loss_reason>(raw->reason), view(raw->message)};
     std::invoke(*static_cast<Callable *>(context), told);
 }
@@ -658,6 +724,7 @@ template <class Callable> void call_lost(void *context, const pl_loss *raw) noex
 template <class Callable>
 void call_acquired(void *context, pl_status status, const char *message) noexcept
 {
+    is_callback_thread() = true;
     std::invoke(*static_cast<Callable *>(context), code_of(status), view(message));
 }
 

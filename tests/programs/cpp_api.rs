@@ -70,6 +70,11 @@ fn calls_in_odd_order_cause_no_crash_or_hang_with_clang() {
 }
 
 #[test]
+fn after_a_loss_no_thread_waits_for_itself_and_dispatchers_recover() {
+    run_program(GCC, "c++17", STRICT, "tests/cpp/after_loss.cpp");
+}
+
+#[test]
 fn abandoning_respects_the_turns_of_threads() {
     run_program(GCC, "c++17", &[], "tests/cpp/abandon.cpp");
 }

@@ -1,0 +1,104 @@
+// Waits inside a lock object whose holder has lost the lock, but has not unlocked it. argv[1] is the server's URL.
+#include "check.hpp"
+
+#include <future>
+#include <shared_mutex>
+
+namespace pl = portalock;
+
+static void lose_and_notice(pl::lock &lock)
+{
+    lose(lock);
+    AWAIT(!lock.is_held());
+}
+
+static void await_waiters(const pl::client &client, std::uint64_t count)
+{
+    AWAIT(client.stats()[pl::stat::waiting] == count);
+}
+
+// Takes a read that the main thread releases after a loss, and asks for the next one in between.
+class dispatcher {
+public:
+    dispatcher(pl::lock &lock, pl::timeout limit) : lock_(lock)
+    {
+        ended_ = std::async(std::launch::async, [this, limit] {
+            lock_.lock_shared();
+            lose_and_notice(lock_);
+            has_lost_.set_value();
+            pl::hold_guard(lock_, pl::mode::shared, limit).release();
+        });
+        has_lost_.get_future().wait();
+    }
+
+    void finish_job()
+    {
+        CHECK(ended_.wait_for(300ms) == std::future_status::timeout);
+        THROWS(lost, lock_.release());
+        ended_.get();
+    }
+
+private:
+    pl::lock &lock_;
+    std::promise<void> has_lost_;
+    std::future<void> ended_;
+};
+
+static void a_nested_read_fails_and_lets_the_writer_in(const pl::client &client)
+{
+    pl::lock lock(client, "nested");
+    std::shared_lock outer(lock);
+    auto writer = std::async(std::launch::async, [&] { const std::lock_guard alone(lock); });
+    lose_and_notice(lock);
+    CHECK(!lock.try_lock_shared() && !lock.try_lock_shared_for(200ms));
+    THROWS(lost, lock.lock_shared());
+    CHECK(writer.wait_for(0s) == std::future_status::timeout);
+    outer.unlock();
+    writer.get();
+}
+
+static void dispatchers_outwait_a_nested_read(const pl::client &client)
+{
+    pl::lock known(client, "known"), timed(client, "timed");
+    dispatcher(known, pl::forever).finish_job();
+    dispatcher seen_before(known, pl::forever), with_timeout(timed, 1h);
+    a_nested_read_fails_and_lets_the_writer_in(client);
+    seen_before.finish_job();
+    with_timeout.finish_job();
+}
+
+static void the_destructor_cancels_the_wait_of_the_callback(const pl::client &client)
+{
+    std::error_code first, second;
+    {
+        pl::lock lock(client, "destroyed");
+        lock.on_lost([&](const pl::loss &) {
+            lock.lock(first);
+            lock.lock(second);
+        });
+        lock.lock();
+        lose(lock);
+        await_waiters(client, 1);
+    }
+    CHECK(first == pl::errc::cancelled && second == pl::errc::invalid);
+}
+
+// If the destructor cancelled this thread's wait, its exception would abort the program.
+static void a_thread_may_wait_for_a_static_lock_at_exit(const pl::client &client)
+{
+    CHECK(std::atexit([] { std::this_thread::sleep_for(200ms); }) == 0);
+    static pl::lock lock(client, "static");
+    lock.lock();
+    std::thread([] { lock.lock(); }).detach();
+    await_waiters(client, 1);
+}
+
+int main(int argc, char **argv)
+{
+    CHECK(argc == 2);
+    alarm(120);
+    const pl::client client(argv[1]);
+    dispatchers_outwait_a_nested_read(client);
+    the_destructor_cancels_the_wait_of_the_callback(client);
+    a_thread_may_wait_for_a_static_lock_at_exit(client);
+}
