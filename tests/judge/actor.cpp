@@ -4,13 +4,14 @@
 
 #include <deque>
 #include <fstream>
+#include <future>
 #include <iostream>
 
 using std::chrono::milliseconds;
 using namespace std::chrono_literals;
 
 struct step {
-    std::string id, object, mode, wait, style, end;
+    std::string id, object, mode, wait, style, connection, end;
     long pause = 0, time = 0, work = 0;
 };
 
@@ -49,7 +50,8 @@ public:
             });
         }
         const auto mode = step_.mode == "write" ? portalock::mode::exclusive : portalock::mode::shared;
-        const portalock::timeout limit = step_.wait == "cancel" ? portalock::forever : milliseconds(step_.time);
+        const bool is_endless = step_.wait == "cancel" || step_.wait == "forever";
+        const portalock::timeout limit = is_endless ? portalock::forever : milliseconds(step_.time);
         std::error_code code;
         record(step_, "asks");
         if (has_handle())
@@ -62,11 +64,24 @@ public:
         return !code;
     }
 
-    void work_and_release()
+    void cut_connection() const
+    {
+        record(step_, "cuts");
+        while (is_held())
+            std::this_thread::sleep_for(2ms);
+        record(step_, "cut");
+    }
+
+    void work() const
     {
         std::this_thread::sleep_for(milliseconds(step_.work));
         inspect();
         record(step_, "releases");
+    }
+
+    void work_and_release()
+    {
+        work();
         record(step_, "released", release());
         is_released_ = true;
     }
@@ -82,6 +97,8 @@ public:
 private:
     bool has_handle() const { return step_.style == "handle"; }
 
+    bool is_held() const { return has_handle() ? guard_.is_held() : lock_.is_held(); }
+
     void record_token() const
     {
         std::error_code ignored;
@@ -92,7 +109,7 @@ private:
     {
         if (has_handle())
             record_token();
-        record(step_, "held", (has_handle() ? guard_.is_held() : lock_.is_held()) ? "true" : "false");
+        record(step_, "held", is_held() ? "true" : "false");
     }
 
     std::string release()
@@ -115,32 +132,51 @@ class program {
 public:
     program(const std::string &url, std::istream &text)
     {
-        std::string name;
+        std::string own_url, name;
         long limit = 0, grace = 0;
         bool fails_when_locked = false, shares_connection = false;
-        text >> name >> limit >> grace >> fails_when_locked >> shares_connection;
+        text >> own_url >> name >> limit >> grace >> fails_when_locked >> shares_connection;
         portalock::lock_options options;
         options.session_timeout(60s).grace(milliseconds(grace)).fencing();
         rival_client_ = portalock::client(url);
         rival_ = portalock::lock(rival_client_, name, options);
-        client_ = portalock::client(url, portalock::client_options().shared_connection(shares_connection));
-        own_ = portalock::lock(client_, name, options.hold_at_most(milliseconds(limit)).fail_when_locked(fails_when_locked));
+        client_ = portalock::client(own_url, portalock::client_options().shared_connection(shares_connection));
+        options.hold_at_most(milliseconds(limit)).fail_when_locked(fails_when_locked);
+        owner_ = std::make_unique<portalock::lock>(client_, name, options);
+        own_ = owner_.get();
+        own_->on_lost([this](const portalock::loss &) { on_lost(); });
     }
 
-    void add_thread() { threads_.emplace_back(); }
+    // A callback that is still running uses the threads, and a forgotten guard in them uses the lock.
+    ~program()
+    {
+        if (owner_)
+            owner_->on_lost(nullptr);
+    }
+
+    void add_thread(const std::string &kind)
+    {
+        thread &added = threads_.emplace_back();
+        if (kind == "callback")
+            callback_ = &added;
+    }
 
     void add_step(std::istream &text)
     {
         step &one = threads_.back().steps.emplace_back();
-        text >> one.id >> one.pause >> one.object >> one.mode >> one.wait >> one.time >> one.style >> one.work >> one.end;
+        text >> one.id >> one.pause >> one.object >> one.mode >> one.wait >> one.time >> one.style;
+        text >> one.connection >> one.work >> one.end;
     }
 
     void run()
     {
         std::vector<std::jthread> running;
         for (std::size_t i = 0; i + 1 < threads_.size(); i++)
-            running.emplace_back([this, i] { play(threads_[i]); });
+            if (&threads_[i] != callback_)
+                running.emplace_back([this, i] { play(threads_[i]); });
         running.clear();
+        if (callback_ != nullptr)
+            callback_ended_.get_future().wait();
         play(threads_.back());
     }
 
@@ -151,28 +187,62 @@ private:
         std::deque<attempt> attempts;
     };
 
+    void on_lost()
+    {
+        record(threads_.front().steps.front(), "lost");
+        if (losses_++ > 0)
+            return;
+        callback_began_.set_value();
+        if (callback_ != nullptr)
+            play(*callback_);
+        callback_ended_.set_value();
+    }
+
+    void work_and_close(const step &one, const attempt &held)
+    {
+        if (one.connection == "cut")
+            callback_began_.get_future().wait();
+        held.work();
+        owner_.reset();
+        record(one, "released", "ok");
+    }
+
     void play(thread &own)
     {
         std::vector<std::jthread> workers;
-        attempt *previous = nullptr;
+        attempt *previous = nullptr, *outer = nullptr;
         for (const step &one : own.steps) {
             std::this_thread::sleep_for(milliseconds(one.pause));
-            attempt &next = own.attempts.emplace_back(one, one.object == "own" ? own_ : rival_);
+            attempt &next = own.attempts.emplace_back(one, one.object == "own" ? *own_ : rival_);
             if (!next.acquire())
                 continue;
             if (previous != nullptr)
                 previous->use_stale_handle();
             previous = &next;
+            if (one.connection == "cut")
+                next.cut_connection();
             if (one.end == "hand")
                 workers.emplace_back([&next] { next.work_and_release(); });
             else if (one.end == "release")
                 next.work_and_release();
+            else if (one.end == "nest")
+                outer = &next;
+            else if (one.end == "close")
+                work_and_close(one, next);
         }
+        if (outer != nullptr)
+            outer->work_and_release();
     }
 
     portalock::client client_, rival_client_;
-    portalock::lock own_, rival_;
+    std::unique_ptr<portalock::lock> owner_;
+    // The callback may use the lock during its destruction, when `owner_` is already empty.
+    portalock::lock *own_ = nullptr;
+    portalock::lock rival_;
     std::deque<thread> threads_;
+    thread *callback_ = nullptr;
+    int losses_ = 0;
+    std::promise<void> callback_began_, callback_ended_;
 };
 
 int main(int argc, char **argv)
@@ -188,7 +258,7 @@ int main(int argc, char **argv)
         else if (word == "step")
             programs.back().add_step(text);
         else
-            programs.back().add_thread();
+            programs.back().add_thread(word);
     }
     std::vector<std::jthread> running;
     running.reserve(programs.size());

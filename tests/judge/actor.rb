@@ -17,7 +17,7 @@ class Step
   attr_reader :pause, :ending
 
   def initialize(words, locks)
-    @id, pause, object, @mode, @wait, time, @style, work, @ending = words
+    @id, pause, object, @mode, @wait, time, @style, @connection, work, @ending = words
     @pause, @time, @work = [pause, time, work].map { |milliseconds| Integer(milliseconds) / 1000.0 }
     @lock = locks.fetch(object)
     @hold = nil
@@ -26,20 +26,28 @@ class Step
 
   def acquire
     record("asks")
-    status = @wait == "cancel" ? cancellable { call(nil) } : status_of { call(@time) }
+    status = @wait == "cancel" ? cancellable { call(nil) } : status_of { call(@wait == "forever" ? nil : @time) }
     record("answer", status)
     return false unless status == "ok"
 
-    @hold = @lock.hold if @style == "handle"
+    @hold = unless_closed { @lock.hold } if @style == "handle"
     record_state
     true
+  end
+
+  def cut? = @connection == "cut"
+
+  def cut_connection
+    record("cuts")
+    sleep 0.002 while (@hold || @lock).held?
+    record("cut")
   end
 
   def work_and_release
     sleep @work
     record_state
     record("releases")
-    record("released", status_of { (@hold || @lock).release })
+    record("released", status_of { @ending == "close" ? @lock.close : (@hold || @lock).release })
     @is_released = true
   end
 
@@ -50,11 +58,11 @@ class Step
     record("again", status_of { @hold.release })
   end
 
-  private
-
   def record(event, value = nil)
     HISTORY << "#{@id} #{Process.clock_gettime(Process::CLOCK_MONOTONIC, :microsecond)} #{event} #{value}"
   end
+
+  private
 
   def status_of
     yield
@@ -63,6 +71,13 @@ class Step
     e.status.to_s
   rescue Cancel
     "cancelled"
+  end
+
+  # A former holder may close the object at any time during this step's hold.
+  def unless_closed
+    yield
+  rescue Portalock::Error
+    raise unless @lock.closed?
   end
 
   def call(timeout) = @lock.acquire(timeout:, shared: @mode == "read")
@@ -79,7 +94,7 @@ class Step
   end
 
   def record_token
-    record("token", @hold.fencing_token)
+    record("token", unless_closed { @hold.fencing_token } || 0)
   rescue Portalock::NotHeld
     record("token", 0)
   end
@@ -93,28 +108,45 @@ end
 # Threads that share one lock object, and a rival.
 class Program
   def initialize(url, words)
-    name, limit, grace, fails_when_locked, shares_connection = words
+    own_url, name, limit, grace, fails_when_locked, shares_connection = words
     options = { session_timeout: 60, grace: Integer(grace) / 1000.0, fencing: true }
-    client = Portalock::Client.new(url, shared_connection: shares_connection == "1")
+    client = Portalock::Client.new(own_url, shared_connection: shares_connection == "1")
     own = client.lock(name, **options, hold_at_most: Integer(limit) / 1000.0,
                                        fail_when_locked: fails_when_locked == "1")
     @locks = { "own" => own, "rival" => Portalock::Client.new(url).lock(name, **options) }
     @threads = []
+    @callback = nil
+    @callback_began = Thread::Queue.new
+    @callback_ended = Thread::Queue.new
+    own.on_lost { on_lost }
   end
 
-  def add_thread = @threads << []
+  def add_thread(kind)
+    @threads << []
+    @callback = @threads.last if kind == "callback"
+  end
 
   def add_step(words) = @threads.last << Step.new(words, @locks)
 
   def run
-    @threads[...-1].map { |steps| Thread.new { play(steps) } }.each(&:join)
+    (@threads[...-1] - [@callback]).map { |steps| Thread.new { play(steps) } }.each(&:join)
+    @callback_ended.pop if @callback
     play(@threads.last)
   end
 
   private
 
+  def on_lost
+    @threads.first.first.record("lost")
+    return if @callback_began.closed?
+
+    @callback_began.close
+    play(@callback) if @callback
+    @callback_ended.close
+  end
+
   def play(steps)
-    previous = nil
+    previous = outer = nil
     workers = []
     steps.each do |step|
       sleep step.pause
@@ -122,9 +154,15 @@ class Program
 
       previous&.use_stale_handle
       previous = step
-      workers << Thread.new { step.work_and_release } if step.ending == "hand"
-      step.work_and_release if step.ending == "release"
+      step.cut_connection if step.cut?
+      @callback_began.pop if step.cut? && step.ending == "close"
+      case step.ending
+      when "hand" then workers << Thread.new { step.work_and_release }
+      when "release", "close" then step.work_and_release
+      when "nest" then outer = step
+      end
     end
+    outer&.work_and_release
     workers.each(&:join)
   end
 end
@@ -137,17 +175,17 @@ File.foreach(file) do |line|
   case kind
   when "program" then programs << Program.new(url, words)
   when "step" then programs.last.add_step(words)
-  else programs.last.add_thread
+  else programs.last.add_thread(kind)
   end
 end
 runner = Thread.new do
   programs.map { |program| Thread.new { program.run } }.each(&:join)
+  HISTORY << "done"
+  $stdin.read
 ensure
-  HISTORY.close
+  HISTORY << nil
 end
 while (event = HISTORY.pop)
   puts event
 end
 runner.join
-puts "done"
-$stdin.read

@@ -39,6 +39,10 @@ func statusOf(err error) string {
 		return "locked"
 	case errors.Is(err, portalock.ErrUnresponsive):
 		return "unresponsive"
+	case errors.Is(err, portalock.ErrLost):
+		return "lost"
+	case errors.Is(err, portalock.ErrClosed):
+		return "closed"
 	default:
 		return err.Error()
 	}
@@ -46,8 +50,8 @@ func statusOf(err error) string {
 
 // step is one acquire, and then its hold.
 type step struct {
-	id, object, mode, wait, style, end string
-	pause, time, work                  int
+	id, object, mode, wait, style, connection, end string
+	pause, time, work                              int
 
 	mutex      *portalock.Mutex
 	hold       *portalock.Hold
@@ -112,12 +116,30 @@ func (s *step) inspect() {
 	s.record("held", s.hold.Held())
 }
 
+func (s *step) lost() <-chan struct{} {
+	if s.hold != nil {
+		return s.hold.Lost()
+	}
+	return s.mutex.Lost()
+}
+
+func (s *step) cutConnection() {
+	s.record("cuts", "")
+	for s.mutex.Held() {
+		time.Sleep(ms(2))
+	}
+	s.record("cut", "")
+}
+
 func (s *step) workAndRelease() {
 	time.Sleep(ms(s.work))
 	s.inspect()
 	release := s.mutex.Unlock
 	if s.hold != nil {
 		release = s.hold.Release
+	}
+	if s.end == "close" {
+		release = s.mutex.Close
 	}
 	s.record("releases", "")
 	s.record("released", statusOf(release()))
@@ -141,9 +163,21 @@ func (g *group) run(work func()) {
 	}()
 }
 
-func play(steps []*step) {
+// watch stands in for a loss callback, which the Go package does not have. Close also closes the channel.
+func (p *program) watch(lost <-chan struct{}) {
+	<-lost
+	if p.isClosing.Load() {
+		return
+	}
+	p.threads[0][0].record("lost", "")
+	if p.losses.Add(1) == 1 {
+		close(p.callbackBegan)
+	}
+}
+
+func (p *program) play(steps []*step) {
 	var workers group
-	var previous *step
+	var previous, outer *step
 	for _, next := range steps {
 		time.Sleep(ms(next.pause))
 		if !next.acquire() {
@@ -153,12 +187,29 @@ func play(steps []*step) {
 			previous.useStaleHandle()
 		}
 		previous = next
+		if next.object == "own" {
+			go p.watch(next.lost())
+		}
+		if next.connection == "cut" {
+			next.cutConnection()
+		}
 		switch next.end {
 		case "hand":
 			workers.run(next.workAndRelease)
 		case "release":
 			next.workAndRelease()
+		case "nest":
+			outer = next
+		case "close":
+			if next.connection == "cut" {
+				<-p.callbackBegan
+			}
+			p.isClosing.Store(true)
+			next.workAndRelease()
 		}
+	}
+	if outer != nil {
+		outer.workAndRelease()
 	}
 	workers.Wait()
 }
@@ -167,18 +218,24 @@ type program struct {
 	clients []*portalock.Client
 	mutexes map[string]*portalock.Mutex
 	threads [][]*step
+	// kinds has the word that began each of the threads.
+	kinds []string
+
+	losses        atomic.Int32
+	callbackBegan chan struct{}
+	isClosing     atomic.Bool
 }
 
 func newProgram(url, line string) *program {
-	var name string
+	var ownURL, name string
 	var limit, grace int
 	var failsWhenLocked, sharesConnection bool
-	must(fmt.Sscan(line, &name, &limit, &grace, &failsWhenLocked, &sharesConnection))
+	must(fmt.Sscan(line, &ownURL, &name, &limit, &grace, &failsWhenLocked, &sharesConnection))
 	var clientOptions []portalock.ClientOption
 	if sharesConnection {
 		clientOptions = append(clientOptions, portalock.WithSharedConnection())
 	}
-	client, rivalClient := must(portalock.NewClient(url, clientOptions...)), must(portalock.NewClient(url))
+	client, rivalClient := must(portalock.NewClient(ownURL, clientOptions...)), must(portalock.NewClient(url))
 	options := []portalock.MutexOption{
 		portalock.WithSessionTimeout(time.Minute), portalock.WithGrace(ms(grace)), portalock.WithFencing(),
 	}
@@ -188,12 +245,12 @@ func newProgram(url, line string) *program {
 		options = append(options, portalock.WithFailWhenLocked())
 	}
 	mutexes := map[string]*portalock.Mutex{"own": must(client.NewMutex(name, options...)), "rival": rival}
-	return &program{clients: []*portalock.Client{client, rivalClient}, mutexes: mutexes}
+	return &program{clients: []*portalock.Client{client, rivalClient}, mutexes: mutexes, callbackBegan: make(chan struct{})}
 }
 
 func (p *program) addStep(line string) {
 	s := &step{}
-	must(fmt.Sscan(line, &s.id, &s.pause, &s.object, &s.mode, &s.wait, &s.time, &s.style, &s.work, &s.end))
+	must(fmt.Sscan(line, &s.id, &s.pause, &s.object, &s.mode, &s.wait, &s.time, &s.style, &s.connection, &s.work, &s.end))
 	s.mutex = p.mutexes[s.object]
 	last := len(p.threads) - 1
 	p.threads[last] = append(p.threads[last], s)
@@ -202,12 +259,17 @@ func (p *program) addStep(line string) {
 func (p *program) run() {
 	var running group
 	last := len(p.threads) - 1
-	for _, steps := range p.threads[:last] {
-		steps := steps
-		running.run(func() { play(steps) })
+	for i := range p.threads[:last] {
+		i := i
+		running.run(func() {
+			if p.kinds[i] == "callback" {
+				<-p.callbackBegan
+			}
+			p.play(p.threads[i])
+		})
 	}
 	running.Wait()
-	play(p.threads[last])
+	p.play(p.threads[last])
 }
 
 func main() {
@@ -222,6 +284,7 @@ func main() {
 			latest.addStep(rest)
 		default:
 			latest.threads = append(latest.threads, nil)
+			latest.kinds = append(latest.kinds, word)
 		}
 	}
 	var running group

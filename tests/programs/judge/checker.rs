@@ -1,7 +1,8 @@
 //! Compares a history with what the manual promises. A slow machine only hides faults: each rule
 //! counts a delay between a call and its recorded time in favour of the binding.
 
-use super::history::{Attempt, MS, Time};
+use super::Language;
+use super::history::{Attempt, MS, Time, WAITING};
 use super::script::{End, GRACE, PATIENT, Script, Wait};
 
 /// For this long after a grant, readers of a C++ object join it whoever waits. They get only the
@@ -18,20 +19,13 @@ const LATE: Time = 5_000 * MS;
 /// thread that hands its reads on may begin eight more.
 const MOST_OVERTAKERS: usize = 12;
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Language {
-    Cpp,
-    Go,
-    Ruby,
-}
-
 /// A granted attempt.
 struct Hold<'a> {
     attempt: &'a Attempt,
     /// The library cannot have granted the lock before this time.
     granted_after: Time,
-    /// Up to this time, the holder is certainly within its limit, and no other thread has unlocked
-    /// for it.
+    /// Up to this time, the holder is certainly within its limit, no other thread has unlocked for
+    /// it or closed its object, and its connection was not cut.
     limit_ends: Time,
     /// When the readers of the same object began to overlap without a gap.
     joined_from: Time,
@@ -62,6 +56,37 @@ fn share_an_object(one: &Attempt, other: &Attempt) -> bool {
     one.number != other.number && one.step.is_rival == other.step.is_rival
 }
 
+/// Describes the call of this step that has not returned, if there is one.
+fn hang_of(attempt: &Attempt) -> Option<String> {
+    let call = if attempt.answer.status == WAITING {
+        "acquire"
+    } else if attempt.cuts.is_some() && attempt.cut.is_none() {
+        "wait for the loss"
+    } else if attempt.releases.is_none() || attempt.released.is_some() {
+        return None;
+    } else if attempt.step.end == End::Close {
+        "close"
+    } else {
+        "release"
+    };
+    Some(format!("the {call} of step {} does not return", attempt.number))
+}
+
+fn loss_reports(attempts: &[Attempt]) -> usize {
+    attempts.iter().map(|attempt| attempt.loss_reports).sum()
+}
+
+/// Counts the losses that are certain, but have had no report yet. The release of a reader or of a
+/// step without a handle proves no loss of its own, because it may speak of another step's grant.
+pub fn missing_loss_reports(attempts: &[Attempt]) -> usize {
+    let is_lost = |attempt: &&Attempt| {
+        let Attempt { step, released, cut, .. } = attempt;
+        let says_lost = released.as_ref().is_some_and(|released| released.status == "lost");
+        cut.is_some() || step.writes && step.has_handle && says_lost
+    };
+    attempts.iter().filter(is_lost).count().saturating_sub(loss_reports(attempts))
+}
+
 pub struct Checker<'a> {
     language: Language,
     script: &'a Script,
@@ -75,6 +100,11 @@ impl<'a> Checker<'a> {
     /// Returns the promises that the history breaks. The attempts have to be in the order of their
     /// answers.
     pub fn faults(language: Language, script: &'a Script, attempts: &'a [Attempt]) -> Vec<String> {
+        // The steps behind a call that hangs are missing, so the other rules would only add noise.
+        let hangs: Vec<_> = attempts.iter().filter_map(hang_of).collect();
+        if !hangs.is_empty() {
+            return hangs;
+        }
         let mut checker =
             Self { language, script, attempts, holds: Vec::new(), faults: Vec::new() };
         for attempt in attempts.iter().filter(|attempt| attempt.answer.is_ok()) {
@@ -83,6 +113,7 @@ impl<'a> Checker<'a> {
         }
         checker.check_exclusion();
         checker.check_losses();
+        checker.check_loss_reports();
         checker.check_handles();
         checker.check_refusals();
         checker.check_turns();
@@ -142,12 +173,33 @@ impl<'a> Checker<'a> {
                 }
             }
         }
-        let mut limit_ends =
-            self.limit_of(attempt).map_or(Time::MAX, |limit| granted_after + limit - lost);
-        if let Some(unlocked) = self.unlocked_by_another(attempt, granted_after) {
-            limit_ends = limit_ends.min(unlocked);
-        }
+        let ends = [
+            self.limit_of(attempt).map(|limit| granted_after + limit - lost),
+            self.unlocked_by_another(attempt, granted_after),
+            self.cut_at(attempt),
+            self.closed_at(attempt),
+        ];
+        let limit_ends = ends.into_iter().flatten().min().unwrap_or(Time::MAX);
         Hold { attempt, granted_after, limit_ends, joined_from }
+    }
+
+    /// Returns when another step began to close the object of this one.
+    fn closed_at(&self, attempt: &Attempt) -> Option<Time> {
+        let closes =
+            |other: &&Attempt| share_an_object(attempt, other) && other.step.end == End::Close;
+        self.attempts.iter().find(closes)?.releases
+    }
+
+    /// Returns when this step, or a reader that may share its grant, began to cut the connection.
+    fn cut_at(&self, attempt: &Attempt) -> Option<Time> {
+        let may_share_grant = |other: &&Attempt| {
+            let Some(cut) = other.cut else { return false };
+            let was_seen = attempt.held.first().is_some_and(|(_, is_held)| *is_held);
+            let is_later = cut < if was_seen { attempt.answer.at } else { attempt.asked };
+            self.joins(attempt) && self.joins(other) && !is_later
+        };
+        let of_others = self.attempts.iter().filter(may_share_grant).filter_map(|other| other.cuts);
+        attempt.cuts.or(of_others.min())
     }
 
     /// Returns when the program itself has ended this hold, with the late unlock of an earlier hold
@@ -212,6 +264,28 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Each loss has to be reported once, and the release of a lost hold has to fail.
+    fn check_loss_reports(&mut self) {
+        let may_be_lost = |hold: &&Hold| {
+            let Attempt { cut, released, .. } = hold.attempt;
+            let is_in_time =
+                released.as_ref().is_some_and(|it| it.is_ok() && it.at < hold.limit_ends);
+            cut.is_some() || self.limit_of(hold.attempt).is_some() && !is_in_time
+        };
+        if loss_reports(self.attempts) > self.holds.iter().filter(may_be_lost).count() {
+            self.faults.push("there are more reports than losses".to_owned());
+        }
+        if missing_loss_reports(self.attempts) > 0 {
+            self.faults.push("a loss is not reported".to_owned());
+        }
+        for Attempt { number, step, released, .. } in self.attempts {
+            let hides_it = released.as_ref().is_some_and(|released| released.status != "lost");
+            if step.is_cut && step.end != End::Close && hides_it {
+                self.faults.push(format!("the release of step {number} hides its loss"));
+            }
+        }
+    }
+
     fn check_handles(&mut self) {
         let mut highest = 0;
         for hold in &self.holds {
@@ -236,13 +310,14 @@ impl<'a> Checker<'a> {
     fn gives_way(&self, refused: &Attempt, other: &Attempt) -> bool {
         let is_try = refused.step.wait == Wait::Try;
         match self.language {
-            // A try joins neither an old hold with a limit, nor an acquire or a release that is
-            // under way.
+            // A try joins neither an old hold with a limit, nor a lost hold, nor an acquire or a
+            // release that is under way.
             Language::Cpp => {
                 let is_at_work = other.answer.is_ok()
                     && other.answer.at < refused.asked
                     && other.releases.is_none_or(|at| at > refused.answer.at);
-                is_try && (self.limit_of(refused).is_some() || !is_at_work)
+                let is_lost = self.cut_at(other).is_some_and(|at| at < refused.answer.at);
+                is_try && (self.limit_of(refused).is_some() || is_lost || !is_at_work)
             }
             // Goroutines and threads hold an object one at a time.
             Language::Go => is_try,
@@ -273,16 +348,27 @@ impl<'a> Checker<'a> {
         })
     }
 
+    fn is_inside_lost_read(&self, refused: &Attempt) -> bool {
+        self.attempts.iter().any(|outer| {
+            outer.step.end == End::Nest && outer.cut.is_some() && self.is_nested_in(refused, outer)
+        })
+    }
+
     fn check_refusals(&mut self) {
         for attempt in self.attempts {
             let step = attempt.step;
             let is_impatient = self.script.fails_when_locked && !step.is_rival;
+            let is_closed = self.closed_at(attempt).is_some_and(|at| at <= attempt.answer.at);
             let is_right = match attempt.answer.status.as_str() {
                 "ok" => true,
+                "lost" => step.wait == Wait::Forever && self.is_inside_lost_read(attempt),
+                "cancelled" | "invalid" | "closed" if is_closed => true,
                 "locked" => (is_impatient || step.wait == Wait::Try) && self.has_obstacle(attempt),
                 "unresponsive" if is_impatient && self.is_behind_silence(attempt) => true,
                 // On a slow machine, a short acquire can run out of time at a free lock.
-                "timeout" | "unresponsive" => step.wait != Wait::Timeout(PATIENT),
+                "timeout" | "unresponsive" => {
+                    !matches!(step.wait, Wait::Timeout(PATIENT) | Wait::Forever)
+                }
                 "cancelled" => matches!(step.wait, Wait::CancelAfter(_)),
                 "active" => self.attempts.iter().any(|other| self.is_nested_in(attempt, other)),
                 _ => false,

@@ -1,8 +1,8 @@
 //! Shows that the checker notices each kind of fault.
 
-use super::checker::{Checker, Language};
-use super::history;
+use super::checker::Checker;
 use super::script::{End, Script, Step, Wait};
+use super::{Language, history};
 
 const RIVAL: Step = Step { thread: 9, is_rival: true, ..Step::WRITE };
 const SECOND_READ: Step = Step { thread: 1, ..Step::READ };
@@ -130,4 +130,53 @@ fn a_timeout_or_a_cancel_that_waits_for_the_release_is_a_fault() {
         );
         assert!(faults(Language::Go, &script, &ended_at(7_999)).is_empty());
     }
+}
+
+#[test]
+fn a_call_that_does_not_return_is_a_fault() {
+    let steps = vec![Step { end: End::Close, ..Step::WRITE }, SECOND_READ];
+    let script = Script { steps, ..Script::default() };
+    let events = "0 0 asks, 0 1 answer ok, 1 2 asks, 0 5 releases";
+    let expected = ["the acquire of step 1 does not return", "the close of step 0 does not return"];
+    assert_eq!(faults(Language::Cpp, &script, events), expected);
+    let cancelled_at = |time| format!("{events}, 1 {time} answer cancelled, 0 7 released ok");
+    assert!(faults(Language::Cpp, &script, &cancelled_at(6)).is_empty());
+    assert_eq!(faults(Language::Cpp, &script, &cancelled_at(4)).len(), 1);
+}
+
+/// The events of a first step whose connection is cut, without the result of its release.
+const CUT: &str = "0 0 asks, 0 1 answer ok, 0 1 held true, 0 10 cuts, 0 20 cut, 0 90 releases";
+
+#[test]
+fn a_loss_has_to_be_reported_once_and_by_the_release() {
+    let script = Script { steps: vec![Step { is_cut: true, ..Step::WRITE }], ..Script::default() };
+    let with = |reports, status| {
+        let events = format!("{}{CUT}, 0 91 released {status}", "0 30 lost, ".repeat(reports));
+        faults(Language::Ruby, &script, &events)
+    };
+    assert!(with(1, "lost").is_empty());
+    assert_eq!(with(0, "lost"), ["a loss is not reported"]);
+    assert_eq!(with(2, "lost"), ["there are more reports than losses"]);
+    assert_eq!(with(1, "ok"), ["the release of step 0 hides its loss"]);
+}
+
+#[test]
+fn a_rival_may_work_beside_a_holder_only_after_the_cut() {
+    let steps = vec![Step { is_cut: true, ..Step::WRITE }, RIVAL];
+    let script = Script { steps, ..Script::default() };
+    let rival_at = |time| works(1, time, 50) + CUT + ", 0 30 lost, 0 91 released lost";
+    assert_eq!(faults(Language::Go, &script, &rival_at(9)), ["step 1 works beside step 0"]);
+    assert!(faults(Language::Go, &script, &rival_at(11)).is_empty());
+}
+
+#[test]
+fn a_loss_may_fail_a_nested_read_but_not_the_next_read_of_a_dispatcher() {
+    let count_faults = |end| {
+        let second = Step { wait: Wait::Forever, ..Step::READ };
+        let steps = vec![Step { is_cut: true, end, ..Step::READ }, second];
+        let events = format!("{CUT}, 0 30 lost, 1 40 asks, 1 50 answer lost, 0 91 released lost");
+        faults(Language::Cpp, &Script { steps, ..Script::default() }, &events).len()
+    };
+    assert_eq!(count_faults(End::Nest), 0);
+    assert_eq!(count_faults(End::Hand), 1);
 }

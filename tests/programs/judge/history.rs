@@ -6,15 +6,21 @@
 //! | `answer` | `ok`, or the name of the status | after it |
 //! | `held` | `true` or `false` | after the question, which comes before and after the work |
 //! | `token` | the handle's fencing token, or 0 | as `held`, and again while the thread has a later hold |
-//! | `releases` | | before the release |
+//! | `releases` | | before the release, or the close |
 //! | `released` | as `answer` | after it |
 //! | `again` | as `answer` | after a second release of the handle, while the thread has a later hold |
+//! | `cuts` | | before the judge closes the connection, which it does when it reads this line |
+//! | `cut` | | when the lock is no longer held |
+//! | `lost` | | when the shared object reports a loss. A report names no hold, so its step is 0 |
 
 use super::script::{Script, Step};
 
 /// Microseconds on the actor's monotonic clock.
 pub type Time = u64;
 pub const MS: Time = 1_000;
+
+/// The status of an acquire that has not returned.
+pub const WAITING: &str = "waiting";
 
 /// How a call has ended.
 #[derive(Clone, Default)]
@@ -41,6 +47,9 @@ pub struct Attempt {
     pub releases: Option<Time>,
     pub released: Option<Outcome>,
     pub again: Option<Outcome>,
+    pub cuts: Option<Time>,
+    pub cut: Option<Time>,
+    pub loss_reports: usize,
 }
 
 /// Returns the lines that belong to this program.
@@ -55,12 +64,15 @@ pub fn read(script: &Script, lines: &[&str]) -> Vec<Attempt> {
         number,
         step: *step,
         asked: 0,
-        answer: Outcome { at: 0, status: "no answer".to_owned() },
+        answer: Outcome { at: 0, status: "never asked".to_owned() },
         held: Vec::new(),
         tokens: Vec::new(),
         releases: None,
         released: None,
         again: None,
+        cuts: None,
+        cut: None,
+        loss_reports: 0,
     };
     let mut attempts: Vec<_> = script.steps.iter().enumerate().map(attempt_of).collect();
     for line in lines {
@@ -69,13 +81,19 @@ pub fn read(script: &Script, lines: &[&str]) -> Vec<Attempt> {
         let at = words[1].parse().unwrap();
         let outcome = || Outcome { at, status: words[3..].join(" ") };
         match words[2] {
-            "asks" => attempt.asked = at,
+            "asks" => {
+                attempt.asked = at;
+                attempt.answer.status = WAITING.to_owned();
+            }
             "answer" => attempt.answer = outcome(),
             "held" => attempt.held.push((at, words[3].parse().unwrap())),
             "token" => attempt.tokens.push(words[3].parse().unwrap()),
             "releases" => attempt.releases = Some(at),
             "released" => attempt.released = Some(outcome()),
             "again" => attempt.again = Some(outcome()),
+            "cuts" => attempt.cuts = Some(at),
+            "cut" => attempt.cut = Some(at),
+            "lost" => attempt.loss_reports += 1,
             _ => panic!("an unknown event: {line}"),
         }
     }

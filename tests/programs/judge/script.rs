@@ -4,18 +4,23 @@
 //! An actor reads programs as text. Times are milliseconds.
 //!
 //! ```text
-//! program NAME HOLD_AT_MOST GRACE FAIL_WHEN_LOCKED SHARED_CONNECTION
+//! program URL NAME HOLD_AT_MOST GRACE FAIL_WHEN_LOCKED SHARED_CONNECTION
 //! thread
-//! step ID PAUSE own|rival read|write wait|try|cancel TIME plain|handle WORK release|hand|forget
+//! step ID PAUSE own|rival read|write wait|try|cancel|forever TIME plain|handle keep|cut WORK END
+//! callback
+//! step ...
 //! last
 //! step ...
 //! ```
 //!
-//! The thread `last` starts when all others have ended. With `hand`, a new thread does the work and
-//! releases.
+//! The URL is that of the shared object's client. The steps of `callback` run inside the object's
+//! first loss callback. The thread `last` starts when all others have ended. With `cut`, the holder
+//! has the judge close its connection, and waits until the lock is no longer held. END is the name
+//! of an [`End`] in lower case.
 
 use std::fmt;
 
+use super::Language;
 use crate::support::dice::Dice;
 
 /// The `hold_at_most` of a program that has one. It has to be well above the second that a C++
@@ -32,13 +37,20 @@ pub enum Wait {
     Timeout(u64),
     Try,
     CancelAfter(u64),
+    Forever,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum End {
     Release,
+    /// A new thread does the work and releases.
     Hand,
     Forget,
+    /// The thread's remaining steps run inside this hold, which is released afterwards.
+    Nest,
+    /// The holder closes or destroys the object without a release. After a cut it first waits for
+    /// the report of the loss, because a closed object reports nothing.
+    Close,
 }
 
 /// One acquire, and what becomes of its hold.
@@ -50,6 +62,7 @@ pub struct Step {
     pub writes: bool,
     pub wait: Wait,
     pub has_handle: bool,
+    pub is_cut: bool,
     pub work: u64,
     pub end: End,
 }
@@ -62,6 +75,7 @@ impl Step {
         writes: true,
         wait: Wait::Timeout(PATIENT),
         has_handle: false,
+        is_cut: false,
         work: 0,
         end: End::Release,
     };
@@ -75,23 +89,26 @@ pub struct Script {
     pub limit: Option<u64>,
     pub fails_when_locked: bool,
     pub shares_connection: bool,
+    /// The thread whose steps the loss callback runs.
+    pub callback: Option<usize>,
     /// Sorted by their threads.
     pub steps: Vec<Step>,
 }
 
 impl Script {
-    /// `readers_join` says whether the readers of one object hold the lock together. If not, the
-    /// same reads take longer.
-    pub fn new(seed: u64, readers_join: bool) -> Self {
+    pub fn new(seed: u64, language: Language) -> Self {
+        // Where the readers of one object do not hold the lock together, the same reads take longer.
+        let readers_join = language == Language::Cpp;
         let mut dice = Dice::with_seed(seed);
         let mut script = Self {
             seed,
             limit: dice.one_in(2).then_some(LIMIT),
             fails_when_locked: dice.one_in(4),
             shares_connection: dice.one_in(2),
-            steps: Vec::new(),
+            ..Self::default()
         };
         match seed % 4 {
+            _ if seed % 64 >= 48 => script.add_incident(&mut dice, language),
             _ if seed % 16 == 15 => script.add_long_hold(seed / 16 % 2 == 1),
             0 => script.add_stream(&mut dice, if readers_join { 72 } else { 24 }),
             1 => script.add_threads(&mut dice, false),
@@ -101,7 +118,9 @@ impl Script {
         // object.
         let thread = script.threads();
         script.steps.push(Step { thread, is_rival: true, ..Step::WRITE });
-        script.steps.push(Step { thread, ..Step::WRITE });
+        if script.steps.iter().all(|step| step.end != End::Close) {
+            script.steps.push(Step { thread, ..Step::WRITE });
+        }
         script
     }
 
@@ -146,6 +165,63 @@ impl Script {
         }
     }
 
+    /// Adds a thread that loses its connection, nests a read or closes the object, and others that
+    /// compete with it. The seed chooses the incident, so that every batch of programs has them all.
+    fn add_incident(&mut self, dice: &mut Dice, language: Language) {
+        // Each cut has to find its hold, and be the only cause of a loss.
+        self.limit = None;
+        self.fails_when_locked = false;
+        let is_cpp = language == Language::Cpp;
+        let kept = Step {
+            pause: dice.pick(&[0, 10, 100]),
+            writes: dice.one_in(2),
+            has_handle: dice.one_in(2),
+            work: dice.pick(&[0, 5, 50]),
+            ..Step::WRITE
+        };
+        let lone_cut = Step { is_cut: true, ..kept };
+        // In Ruby, an acquire by the former holder or by the loss callback replaces a lost hold.
+        // Only a handle still refers to the old one.
+        let cut = Step { has_handle: kept.has_handle || language == Language::Ruby, ..lone_cut };
+        let nests = |step| Step { writes: false, end: End::Nest, ..step };
+        // A C++ guard must not outlive its object.
+        let closes =
+            |step: Step| Step { has_handle: step.has_handle && !is_cpp, end: End::Close, ..step };
+        let brief_read = Step { wait: dice.pick(&[Wait::Try, Wait::Timeout(200)]), ..Step::READ };
+        let endless_read = Step { wait: Wait::Forever, has_handle: dice.one_in(2), ..Step::READ };
+        // Only C++ has reentrant reads.
+        let inner_read = if is_cpp { endless_read } else { brief_read };
+        let (steps, callback_locks) = match self.seed % 8 {
+            0 => (vec![lone_cut, kept, lone_cut], false),
+            1 => (vec![cut, cut], true),
+            2 => (vec![nests(kept), inner_read], false),
+            3 => (vec![nests(cut), inner_read], false),
+            4 => (vec![nests(cut), brief_read], true),
+            // This thread is a dispatcher. Its second read looks nested, but has to succeed.
+            5 => {
+                let handed = Step { writes: false, work: 400, end: End::Hand, ..cut };
+                (vec![handed, endless_read], false)
+            }
+            6 => (vec![closes(kept)], false),
+            _ => (vec![closes(cut)], true),
+        };
+        self.steps = steps;
+        if callback_locks {
+            self.callback = Some(1);
+            self.steps.push(Step { thread: 1, writes: dice.one_in(2), ..endless_read });
+        }
+        // In C++, no thread but the callback may use an object that is being destroyed.
+        let others = if is_cpp && self.steps[0].end == End::Close { 0 } else { dice.between(1, 2) };
+        for other in 0..=others {
+            let thread = self.threads();
+            for _ in 0..2 {
+                let step = self.random_step(dice, other == others);
+                // The manual says that a nested read can hang beside reads that are handed on.
+                self.steps.push(Step { thread, writes: dice.one_in(2), end: End::Release, ..step });
+            }
+        }
+    }
+
     /// Adds threads with random steps. The last of them is the rival.
     fn add_threads(&mut self, dice: &mut Dice, has_writers: bool) {
         let rival = dice.between(2, 4) as usize;
@@ -184,16 +260,18 @@ impl Script {
     }
 }
 
+/// Leaves out `program URL`, because a script does not know its server.
 impl fmt::Display for Script {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         let (name, limit) = (self.name(), self.limit.unwrap_or(0));
         let (fails, shares) = (u8::from(self.fails_when_locked), u8::from(self.shares_connection));
-        writeln!(f, "program {name} {limit} {GRACE} {fails} {shares}")?;
+        writeln!(f, "{name} {limit} {GRACE} {fails} {shares}")?;
         let mut threads = 0;
         for (number, step) in self.steps.iter().enumerate() {
             if step.thread == threads {
                 threads += 1;
-                writeln!(f, "{}", if threads == self.threads() { "last" } else { "thread" })?;
+                let kind = if self.callback == Some(step.thread) { "callback" } else { "thread" };
+                writeln!(f, "{}", if threads == self.threads() { "last" } else { kind })?;
             }
             writeln!(f, "step {}/{number} {step}", self.seed)?;
         }
@@ -209,13 +287,18 @@ impl fmt::Display for Step {
             Wait::Timeout(time) => ("wait", time),
             Wait::Try => ("try", 0),
             Wait::CancelAfter(time) => ("cancel", time),
+            Wait::Forever => ("forever", 0),
         };
         let style = if self.has_handle { "handle" } else { "plain" };
         let end = match self.end {
             End::Release => "release",
             End::Hand => "hand",
             End::Forget => "forget",
+            End::Nest => "nest",
+            End::Close => "close",
         };
-        write!(f, "{} {object} {mode} {wait} {time} {style} {} {end}", self.pause, self.work)
+        let connection = if self.is_cut { "cut" } else { "keep" };
+        let Self { pause, work, .. } = self;
+        write!(f, "{pause} {object} {mode} {wait} {time} {style} {connection} {work} {end}")
     }
 }
