@@ -244,6 +244,23 @@ class FibersTest < PortalockTest
     await_members(1)
   end
 
+  def test_an_interrupted_leader_gets_its_own_exception_and_resigns
+    mine = client
+    [nil, LONG].each do |timeout|
+      leads = error = nil
+      with_scheduler do |scheduler|
+        fiber = Fiber.schedule do
+          mine.campaign(lock_name) { |term| (leads = true) && term.wait(timeout) }
+        rescue StandardError => e
+          error = e
+        end
+        Fiber.schedule { eventually { leads } && scheduler.interrupt(fiber, Stop) }
+      end
+      assert_kind_of Stop, error
+      await_members(0)
+    end
+  end
+
   def test_threads_and_fibers_can_share_a_client
     mine = client
     count = 0

@@ -39,7 +39,7 @@ module Portalock
           left = deadline && (deadline - now)
           return false if left && left <= 0
 
-          @ended.wait(@mutex, left)
+          pause(left)
         end
       end
       true
@@ -62,6 +62,14 @@ module Portalock
     end
 
     private
+
+    # If a fiber's wait is interrupted, Ruby 3.1 does not lock the mutex again. The end of Mutex#synchronize would then
+    # replace the fiber's exception with a ThreadError.
+    def pause(seconds)
+      @ended.wait(@mutex, seconds)
+    ensure
+      @mutex.lock unless @mutex.owned?
+    end
 
     def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
   end
