@@ -46,6 +46,11 @@ fn a_loss_is_reported() {
 }
 
 #[test]
+fn a_loss_is_reported_whatever_happens_to_the_callback_thread() {
+    passes("test_callbacks.rb");
+}
+
+#[test]
 fn the_statistics_count_all_operations() {
     passes("test_stats.rb");
 }

@@ -168,7 +168,9 @@ module Portalock
 
     # Sets the callback for the loss of this lock, and replaces the one before. Without a block there is no
     # callback. The callback runs in a thread of the client. It may call every method. A slow callback delays
-    # the other callbacks of this client. If it raises an error, the error is printed.
+    # the other callbacks of this client. If it raises an error, the error is printed. The other callbacks still run
+    # after that, and also after a callback has ended its thread. If the process cannot start a thread, the callback
+    # runs as soon as it can.
     #
     # @yieldparam loss [Loss]
     # @return [self]

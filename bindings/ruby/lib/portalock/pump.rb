@@ -8,6 +8,10 @@ module Portalock
   # ends when the client is closed or garbage collected.
   # @api private
   class Pump
+    # While callbacks are queued, the pump checks at this interval, in seconds, that they have a thread.
+    RECHECK = 0.05
+    private_constant :RECHECK
+
     # @return [Boolean]
     attr_reader :running
     alias running? running
@@ -71,7 +75,7 @@ module Portalock
     def stand_in
       @running || @mutex.synchronize { @running || Thread.handle_interrupt(Object => :never) { drain } }
     rescue ThreadError
-      true # This is a signal handler, or there is no thread for on_lost.
+      true # The caller is a signal handler, which cannot lock a mutex.
     end
 
     # @return [Array<Inbox>]
@@ -105,13 +109,22 @@ module Portalock
     # reaches the ensure below, which wakes the waiting threads.
     def run
       Thread.handle_interrupt(Object => :never) do
-        loop do
-          Thread.handle_interrupt(Object => :immediate) { @io.wait_readable }
-          break unless drain
-        end
+        fetch_until_freed
+        # A loss from before the client's end still has to be reported.
+        Thread.handle_interrupt(Object => :immediate) { sleep(RECHECK) } while @callbacks.resume
       ensure
-        finish
+        @callbacks.close
       end
+    end
+
+    def fetch_until_freed
+      loop do
+        timeout = (RECHECK if @callbacks.resume)
+        Thread.handle_interrupt(Object => :immediate) { @io.wait_readable(timeout) }
+        break unless drain
+      end
+    ensure
+      finish
     end
 
     # First record that the thread has ended, and then wake the waiting threads. A thread that starts to wait
@@ -122,7 +135,6 @@ module Portalock
         @io.close
         @io = nil
       end
-      @callbacks.close
       inboxes.each { |inbox| inbox.give_up("the thread that fetches events has ended") }
     end
 
@@ -179,6 +191,9 @@ module Portalock
 
   # Runs the callbacks of on_lost, one after the other. They have a thread of their own, which starts when it
   # is needed. The thread of the pump cannot run them, because a callback may acquire a lock.
+  #
+  # A callback may end its thread, and the pump then starts another for the remaining callbacks. Rescuing every
+  # exception would not do: Thread#kill raises none, and the SystemExit of +exit+ has to reach the main thread.
   # @api private
   class Callbacks
     # @return [Boolean] whether the caller is the callback for this loss
@@ -193,24 +208,34 @@ module Portalock
 
     # Only one thread at a time may call this.
     def call(handler, loss)
-      @queue = Thread::Queue.new if @queue.closed?
-      @thread = spawn(@queue) unless @thread&.alive?
       @queue << [handler, loss]
+      resume
+    end
+
+    # Starts a thread if callbacks are queued and have none. Only one thread at a time may call this.
+    # @return [Boolean] whether callbacks were queued. The caller then has to call this again later
+    def resume
+      return false if @queue.empty?
+
+      @thread = spawn unless @thread&.alive?
+      true
+    rescue ThreadError
+      true # The process has reached its limit of threads.
     end
 
     # Ends the thread after the callbacks that are already in the queue.
     def close
-      @queue.close
+      @queue << nil if @thread&.alive?
     end
 
     private
 
-    def spawn(queue)
-      Background.start("callbacks") { Thread.handle_interrupt(Object => :immediate) { run(queue) } }
+    def spawn
+      Background.start("callbacks") { Thread.handle_interrupt(Object => :immediate) { run } }
     end
 
-    def run(queue)
-      while (handler, loss = queue.pop)
+    def run
+      while (handler, loss = @queue.pop)
         begin
           Thread.current[:portalock_loss] = loss
           handler.call(loss)

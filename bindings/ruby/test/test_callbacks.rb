@@ -1,0 +1,104 @@
+# frozen_string_literal: true
+
+require_relative "helper"
+require "minitest/mock"
+
+# Each loss reaches its callback, whatever has happened to the thread that runs the callbacks.
+class CallbacksTest < PortalockTest
+  # The gem fails when it tries to print this error.
+  class Unprintable < StandardError
+    def full_message(*) = raise(IOError)
+  end
+
+  ENDINGS = {
+    raises_an_exception: -> { raise NoMemoryError },
+    raises_an_unprintable_error: -> { raise Unprintable },
+    throws: -> { throw :away },
+    exits_its_thread: -> { Thread.exit },
+    is_killed: -> { Thread.new(Thread.current, &:kill) && sleep }
+  }.freeze
+
+  def setup
+    super
+    @client = client
+    @told = []
+    @go_on = Queue.new
+  end
+
+  ENDINGS.to_a.product(%i[open closed]).each do |(what, ending), state|
+    define_method("test_callbacks_run_in_order_after_one_that_#{what}_while_the_client_is_#{state}") do
+      capture_io do
+        3.times { |number| lose(held(number) { @go_on.pop || ending.call }) }
+        lose(held(3))
+        assert_told [0]
+        @client.close if state == :closed
+        @go_on.close
+        assert_told [0, 1, 2, 3]
+      end
+    end
+  end
+
+  def test_a_callback_runs_after_a_slow_one_that_has_outlived_the_event_thread
+    before = Thread.list
+    lose(held(0) { @go_on.pop })
+    (Thread.list - before).find { |thread| thread.name == "portalock events" }.kill.join
+    lose(held(1))
+    @go_on.close
+    assert_told [0, 1]
+  end
+
+  %i[open closed].each do |state|
+    define_method("test_a_loss_is_reported_once_a_thread_can_start_while_the_client_is_#{state}") do
+      locks = [held(0), held(1)]
+      terms = []
+      leader = Thread.new { @client.campaign(lock_name) { |term| term.wait if terms.push(term).one? } }
+      eventually { terms.any? }
+      Thread.stub(:new, ->(*) { raise ThreadError, "can't create Thread" }) do
+        locks.each { |lock| lose(lock) }
+        server.cut(lock_name)
+        assert leader.join(LONG)
+        @client.close if state == :closed
+        assert_empty @told
+      end
+      assert_told [0, 1]
+    end
+  end
+
+  def test_exit_in_a_callback_reaches_the_main_thread_and_the_next_callback_runs
+    child = ruby(<<~RUBY)
+      Portalock.logger = nil
+      client = Portalock::Client.new("memory://exit")
+      first, second = %w[a b].map { |name| client.lock(name, hold_at_most: 0.1) }
+      told = Queue.new
+      first.on_lost { second.acquire; sleep 0.01 until second.loss; exit 3 }
+      second.on_lost { told << "told" }
+      at_exit { print told.pop }
+      first.acquire
+      sleep
+    RUBY
+    assert_equal "told", Timeout.timeout(LONG) { child.read }
+    assert_equal 3, Process.wait2(child.pid).last.exitstatus
+  end
+
+  private
+
+  # Returns a held lock whose callback records this number, and then yields.
+  def held(number)
+    lock = @client.lock("#{lock_name}-#{number}", session_timeout: 60)
+    lock.on_lost do
+      @told << number
+      yield if block_given?
+    end
+    lock.acquire(timeout: LONG)
+  end
+
+  def lose(lock)
+    assert_equal 1, server.cut(lock.name)
+    eventually("the loss") { lock.loss }
+  end
+
+  def assert_told(numbers)
+    eventually("#{numbers.size} callbacks") { @told.size >= numbers.size }
+    assert_equal numbers, @told
+  end
+end
