@@ -48,6 +48,29 @@ class RacesTest < PortalockTest
     end
   end
 
+  {
+    lock: ->(client, name) { client.lock(name) },
+    permit: ->(client, name) { client.semaphore(name, 1).permit },
+    set: ->(client, name) { client.lock_set([name]) }
+  }.each do |kind, make|
+    define_method("test_a_cancel_reaches_an_acquire_of_a_#{kind}_on_its_way_to_the_library") do
+      make.call(client, lock_name).synchronize(timeout: LONG) do
+        @lock = make.call(client, lock_name)
+        %i[settle enter expect begin_acquire await_grant].each { |step| assert_cancelled_at(step) { cancel } }
+      end
+    end
+  end
+
+  def test_a_close_reaches_an_acquire_on_its_way_to_wait_for_another_thread
+    @lock = client.lock(lock_name)
+    inside = Queue.new
+    holder = Thread.new { @lock.synchronize(timeout: LONG) { inside.close && sleep } }
+    inside.pop
+    assert_cancelled_at(:enter) { close_lock }
+  ensure
+    holder&.kill&.join
+  end
+
   def test_an_acquire_waits_until_an_unwanted_grant_is_released
     holder = held_elsewhere
     lock = client.lock(lock_name)
@@ -78,6 +101,14 @@ class RacesTest < PortalockTest
     lock.release
   rescue Portalock::NotHeld, Portalock::Lost
     nil
+  end
+
+  # Runs the block in another thread when an acquire calls the method +step+.
+  def assert_cancelled_at(step, &disturbance)
+    trace = TracePoint.new(:call) { |point| Thread.new(&disturbance).join if point.method_id == step }
+    assert_raises(Portalock::Cancelled, "at #{step}") do
+      trace.enable(target_thread: Thread.current) { @lock.acquire(timeout: LONG) }
+    end
   end
 
   def at_every_step(disturbance, errors, holder = nil, held: false)

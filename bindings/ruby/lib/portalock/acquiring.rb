@@ -93,6 +93,7 @@ module Portalock
 
     def await_grant(attempt)
       @client.start_pump # Again, because it may have been killed meanwhile.
+      @inbox.cancel(attempt) if attempt.cancelled? # The C library ignores a cancel that comes before the acquire.
       error = attempt.wait
       raise error if error
     end

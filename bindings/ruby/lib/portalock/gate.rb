@@ -14,6 +14,10 @@ module Portalock
     RECHECK = 0.1
     private_constant :RECHECK
 
+    # @return [Integer] how often {#cancel} was called. A turn compares this with the number at its start, so it
+    #   notices a cancel even while it is neither in the queue nor known to the C library
+    attr_reader :cancels
+
     # @param limit [TimeLimit, nil]
     def initialize(inbox, limit)
       @inbox = inbox
@@ -22,6 +26,7 @@ module Portalock
       @mutex = Mutex.new
       @turn = nil
       @queue = []
+      @cancels = 0
       # The threads and fibers that must not mistake the present hold for their own, each with the reason. :lost means
       # that it has lost its hold, and another turn has taken the lock object since. That value stays until the thread
       # or fiber calls +release+, or has the object again. :passed means any other that has competed for the object. The
@@ -130,7 +135,8 @@ module Portalock
 
     # Ends all waits with {Cancelled}.
     def cancel
-      @queue.dup.each(&:cancel)
+      @cancels += 1
+      @queue.dup.each(&:wake)
     end
 
     def waiting? = @queue.any?

@@ -50,7 +50,7 @@ module Portalock
     def synchronize(timeout: :default, shared: nil, hold: false)
       hold &&= Arguments.flag(:hold, hold)
       renewed_pointer unless @handle.usable
-      turn = Turn.new(@inbox.mutex, true)
+      turn = Turn.new(@inbox, true)
       undone_at_the_end(turn) do
         contend(turn, timeout, shared)
         # In this order, either this thread sees a close, or the close sees the block.
@@ -83,7 +83,7 @@ module Portalock
       return synchronize(timeout: timeout, shared: shared, &block) if block
 
       renewed_pointer unless @handle.usable
-      turn = Turn.new(@inbox.mutex, false)
+      turn = Turn.new(@inbox, false)
       undone_at_the_end(turn) do
         contend(turn, timeout, shared)
         turn.keep

@@ -26,11 +26,13 @@ module Portalock
     attr_reader :used_at, :ended_at
 
     # @param block [Boolean] whether the end of a block releases the lock
-    def initialize(mutex, block)
-      super(mutex)
+    def initialize(inbox, block)
+      super(inbox.mutex)
+      @inbox = inbox
+      @cancels = inbox.gate.cancels
       @block = block
       @owner = Turn.owner
-      @used = @released = @exact = @cancelled = @period_waived = false
+      @used = @released = @exact = @period_waived = false
       @woken = @tally = @release = @used_at = @ended_at = nil
     end
 
@@ -86,8 +88,8 @@ module Portalock
     def await(timeout, interval)
       deadline = timeout.negative? ? Float::INFINITY : now + (timeout / 1000.0)
       @woken = ConditionVariable.new
-      pause([deadline - now, interval].min) until @cancelled || yield
-      raise Cancelled, "the acquire was cancelled" if @cancelled
+      pause([deadline - now, interval].min) until cancelled? || yield
+      raise Cancelled, "the acquire was cancelled" if cancelled?
 
       timeout.negative? ? timeout : ((deadline - now) * 1000).ceil.clamp(1, timeout)
     end
@@ -96,10 +98,8 @@ module Portalock
       @woken&.signal
     end
 
-    def cancel
-      @cancelled = true
-      wake
-    end
+    # @return [Boolean] whether the lock object is closed, or was cancelled since this turn began
+    def cancelled? = @inbox.gate.cancels != @cancels || @inbox.handle.closed?
 
     private
 
