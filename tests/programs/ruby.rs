@@ -31,6 +31,11 @@ fn interrupted_waits_leave_no_member_behind() {
 }
 
 #[test]
+fn an_interrupt_leaks_no_object_of_the_library() {
+    passes("test_leaks.rb");
+}
+
+#[test]
 fn calls_in_odd_order_cause_no_crash_or_hang() {
     passes("test_trouble.rb");
 }

@@ -4,11 +4,6 @@ module Portalock
   # The steps by which a {Lock} acquires, and undoes that after an interrupt or at the end of a block.
   # @api private
   module Acquiring
-    # A constant, because Ruby could handle an interrupt while it makes a new hash. It compares by identity
-    # for the same reason.
-    UNINTERRUPTED = { Object => :never }.compare_by_identity.freeze
-    private_constant :UNINTERRUPTED
-
     private
 
     # Releases the lock, or cancels the acquire of the block, however the block ends. The first undo runs

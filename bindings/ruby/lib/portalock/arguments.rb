@@ -71,11 +71,10 @@ module Portalock
       def options(kind, settings)
         return yield nil unless settings
 
-        pointer = Native.make(:"pl_#{kind}_options_new")
-        settings.compact.each { |name, value| set(kind, pointer, name, value) }
-        yield pointer
-      ensure
-        Native.public_send(:"pl_#{kind}_options_free", pointer) if pointer
+        Native.temporary(:"pl_#{kind}_options_new", :"pl_#{kind}_options_free") do |pointer|
+          settings.compact.each { |name, value| set(kind, pointer, name, value) }
+          yield pointer
+        end
       end
 
       # Returns the TLS settings of a client.

@@ -215,8 +215,8 @@ module Portalock
 
     # @api private
     # @return [Inbox] the inbox for a new lock of this client
-    def register(lock, name, settings, names)
-      @pump.register(Inbox.new(Handle.new(lock, :pl_lock_free, name), @pump, settings, names), lock)
+    def register(handle, settings, names)
+      @pump.register(Inbox.new(handle, @pump, settings, names), handle.pointer)
     end
 
     # @api private
@@ -235,13 +235,14 @@ module Portalock
 
     # Sets the handle last, because other threads go on as soon as they see it.
     def make_handle(url, settings)
-      leave_log = Log.join
-      pointer = Arguments.options(:client, settings) do |options|
-        Native.fetch(:pl_client_new, :pointer, url, options)
+      leave_log = Log.leaver
+      Log.join(leave_log)
+      handle = Arguments.options(:client, settings) do |options|
+        Handle.new(:pl_client_free, nil, leave_log) { |place| Native.make(:pl_client_new, url, options, place) }
       end
-      Native.call(:pl_client_set_credentials, pointer, *@credentials) if @credentials
-      @pump = Pump.new(pointer)
-      @handle = made = Handle.new(pointer, :pl_client_free, &leave_log)
+      Native.call(:pl_client_set_credentials, handle.pointer, *@credentials) if @credentials
+      @pump = Pump.new(handle.pointer)
+      @handle = made = handle
     ensure
       leave_log&.call unless made
     end

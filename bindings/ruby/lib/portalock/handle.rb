@@ -11,24 +11,31 @@ module Portalock
     attr_reader :closed
     alias closed? closed
 
+    # The finalizer exists before the handle does, and reads the memory to which the library writes the handle. So no
+    # interrupt can leak it. Deferring interrupts would not do, because Ruby does not defer Ctrl-C or a signal handler.
+    #
     # @param name [String, nil] the name, if this is a lock
-    # @yield after the handle is freed. The block must not refer to the handle or its owner
-    def initialize(pointer, free, name = nil, &freed)
-      @pointer = @unfreed = pointer
+    # @param freed [Proc, nil] called after the handle is freed. It must not refer to the handle or its owner
+    # @yieldparam place [FFI::Pointer] where the block has to let the library write the new handle
+    def initialize(free, name = nil, freed = nil)
+      place = FFI::MemoryPointer.new(:pointer)
       @free = free
       @name = name
       @freed = freed
       @closed = false
       @pid = Process.pid
       @closing = Mutex.new
-      ObjectSpace.define_finalizer(self, Handle.releaser(free, pointer, @pid, name, freed))
+      ObjectSpace.define_finalizer(self, Handle.releaser(free, place, @pid, name, freed))
+      yield place
+      @pointer = @unfreed = place.read_pointer
     end
 
     # This is a class method, so that the proc refers only to its arguments, and not to the handle.
-    def self.releaser(free, pointer, pid, name, freed)
+    def self.releaser(free, place, pid, name, freed)
       proc do
         next unless Process.pid == pid
 
+        pointer = place.read_pointer
         # Finalizers also run after the end of the main thread. To hold a lock until then is no mistake.
         leaked = name && Thread.main.alive? && Native.pl_lock_is_held(pointer)
         Native.public_send(free, pointer)

@@ -340,15 +340,18 @@ module Portalock
 
     # Sets the handle last, because other threads go on as soon as they see it.
     def make_handle
-      pointer = Arguments.options(:lock, @settings) do |options|
-        @maker ? @maker.make(@client.pointer, options) : Native.make(:pl_lock_new, @client.pointer, @name, options)
+      handle = Arguments.options(:lock, @settings) do |options|
+        client = @client.pointer
+        Handle.new(:pl_lock_free, @name) do |place|
+          @maker ? @maker.make(client, options, place) : Native.make(:pl_lock_new, client, @name, options, place)
+        end
       end
-      inbox = @client.register(pointer, @name, @settings, @maker&.names)
+      inbox = @client.register(handle, @settings, @maker&.names)
       inbox.on_lost = @inbox.on_lost if @inbox
       @inbox = inbox
       @gate = inbox.gate
       @releaser = inbox.releaser
-      @handle = inbox.handle
+      @handle = handle
     end
 
     # Gives a forked child a handle of its own, and raises {Invalid} if the lock is closed.

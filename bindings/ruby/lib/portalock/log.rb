@@ -61,13 +61,16 @@ module Portalock
         start if needed?
       end
 
-      # Keeps the log thread running for a new client.
-      # @return [Proc] to be called when that client is closed or garbage collected
-      def join
-        client = Object.new
-        @clients[client] = Process.pid
+      # A client gets this before it calls {join}, so that it can also undo a call that was interrupted.
+      # @return [Proc] to be called when the client is closed or garbage collected
+      def leaver
+        own = proc { @thread&.raise(Wake) if @clients.delete(own) && !needed? }
+      end
+
+      # Keeps the log thread running for a new client, until its {leaver} is called.
+      def join(leaver)
+        @clients[leaver] = Process.pid
         start
-        proc { @thread&.raise(Wake) if @clients.delete(client) && !needed? }
       end
 
       # Writes one message to the log. The gem's own messages come this way too, beside those of the C library.

@@ -83,9 +83,9 @@ module Portalock
     #   locks is held, in either mode
     def locked?(client, timeout) = @locked.call(client, timeout)
 
-    # @return [FFI::Pointer]
-    def make(client, options)
-      in_turn { Native.make(@function, client, *@arguments, options) }
+    # @param place [FFI::Pointer] where the library writes the new handle
+    def make(client, options, place)
+      in_turn { Native.make(@function, client, *@arguments, options, place) }
     end
 
     private

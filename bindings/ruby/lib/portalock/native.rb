@@ -1,6 +1,11 @@
 # frozen_string_literal: true
 
 module Portalock
+  # The mask that defers all interrupts. It is a constant, because Ruby could handle an interrupt while it makes a new
+  # hash. It compares by identity for the same reason.
+  UNINTERRUPTED = { Object => :never }.compare_by_identity.freeze
+  private_constant :UNINTERRUPTED
+
   # The functions of the C library, with their own names.
   # @api private
   module Native
@@ -245,17 +250,24 @@ module Portalock
         nil
       end
 
-      # Calls a function that makes a handle, and reuses memory in the same way.
-      # @return [FFI::Pointer]
+      # Like {call}, for a function that makes a handle. It reuses memory in the same way.
       def make(function, *arguments)
-        made = SPARES.pop || FFI::MemoryPointer.new(:pointer)
         out = SPARES.pop || FFI::MemoryPointer.new(:pointer)
-        status = public_send(function, *arguments, made, out)
+        status = public_send(function, *arguments, out)
         raise error(status, out.read_pointer) unless status == OK
 
-        pointer = made.read_pointer
-        SPARES.push(made, out)
-        pointer
+        SPARES.push(out)
+        nil
+      end
+
+      # Makes a handle, yields it, and frees it, also if an interrupt comes just as the function returns.
+      # @return [Object] the result of the block
+      def temporary(function, free, *arguments)
+        place = FFI::MemoryPointer.new(:pointer)
+        make(function, *arguments, place)
+        yield place.read_pointer
+      ensure
+        Thread.handle_interrupt(UNINTERRUPTED) { public_send(free, place.read_pointer) if place }
       end
 
       # Calls a function that writes one value.

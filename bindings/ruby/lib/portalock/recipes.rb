@@ -93,10 +93,10 @@ module Portalock
     # @raise [Error] for an error that a retry cannot fix, or if the client is closed
     def watch_leader(name)
       name = Arguments.text(name, "the name")
-      watch = Handle.new(Native.fetch(:pl_leader_watch_new, :pointer, pointer, name), :pl_leader_watch_free)
+      watch = Handle.new(:pl_leader_watch_free) { |place| Native.make(:pl_leader_watch_new, pointer, name, place) }
       loop { yield(*next_leader(watch.pointer)) }
     ensure
-      watch&.close
+      Thread.handle_interrupt(UNINTERRUPTED) { watch&.close }
     end
 
     # Returns the locks in use, in the order of their names. In a cluster it asks all masters.

@@ -44,12 +44,7 @@ module Portalock
 
     class << self
       def read(client)
-        raw = Native.fetch(:pl_client_stats, :pointer, client)
-        begin
-          from(raw)
-        ensure
-          Native.pl_stats_free(raw)
-        end
+        Native.temporary(:pl_client_stats, :pl_stats_free, client) { |raw| from(raw) }
       end
 
       private
