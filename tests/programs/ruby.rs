@@ -36,6 +36,11 @@ fn an_interrupt_leaks_no_object_of_the_library() {
 }
 
 #[test]
+fn no_method_fails_half_way_in_a_signal_handler() {
+    passes("test_traps.rb");
+}
+
+#[test]
 fn calls_in_odd_order_cause_no_crash_or_hang() {
     passes("test_trouble.rb");
 }

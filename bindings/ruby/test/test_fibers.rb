@@ -261,6 +261,19 @@ class FibersTest < PortalockTest
     end
   end
 
+  def test_no_other_fiber_runs_while_a_signal_handler_closes_a_lock
+    lock = client.lock(lock_name).acquire
+    order = []
+    before = trap(:USR1) { order << lock.tap(&:close).closed? }
+    Fiber.set_scheduler(TinyScheduler.new)
+    Fiber.schedule { Process.kill(:USR1, Process.pid) }
+    Fiber.schedule { order << :other }
+    assert_equal [true, :other], order
+  ensure
+    Fiber.set_scheduler(nil)
+    trap(:USR1, before)
+  end
+
   def test_threads_and_fibers_can_share_a_client
     mine = client
     count = 0

@@ -139,8 +139,10 @@ module Portalock
     def set_credentials(password:, user: nil)
       user = Arguments.text(user || "", "the user")
       user = @credentials&.first if user.empty?
-      @credentials = [user, Arguments.text(password, "the password")]
-      Native.call(:pl_client_set_credentials, pointer, *@credentials)
+      password = Arguments.text(password, "the password")
+      client = pointer # In a forked child this can fail, and the old credentials then have to stay.
+      @credentials = [user, password]
+      Native.call(:pl_client_set_credentials, client, *@credentials)
       nil
     end
 
@@ -189,11 +191,15 @@ module Portalock
     # Closes all locks of this client, and the client. Further calls do nothing. A block of another thread
     # keeps its lock until its end. In a forked child this does not affect the parent.
     #
+    # A signal handler may call this. A block that the handler has interrupted also keeps its lock until its end.
+    #
     # @return [nil]
     def close
       Thread.handle_interrupt(Object => :never) do
-        @pump.inboxes.each(&:close)
-        @pump.close(@handle)
+        Trap.outside do
+          @pump.inboxes.each(&:close)
+          @pump.close(@handle)
+        end
       end
     end
 

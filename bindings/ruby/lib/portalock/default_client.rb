@@ -60,7 +60,7 @@ module Portalock
     # @return [nil]
     def configure
       yield @configuration
-      @making.synchronize { @client = nil }
+      Trap.outside { @making.synchronize { @client = nil } }
     end
 
     # @return [Client] the default client. It is made at its first use, and again after {.configure} or after it was

@@ -79,6 +79,7 @@ module Portalock
     # @raise [ConnectionError] the server could not be used until the time was up
     # @raise [TooManyFiles] this process, or the system, can open no more files
     # @raise [Invalid] the timeout is negative or longer than a year, or the lock is closed
+    # @raise [ThreadError] the caller is a signal handler
     def acquire(timeout: :default, shared: nil, &block)
       return synchronize(timeout: timeout, shared: shared, &block) if block
 
@@ -309,10 +310,11 @@ module Portalock
     # Releases the lock, cancels an acquire that is running, and frees the object. Further calls do nothing.
     # A block of another thread keeps the lock until its end. In a forked child this does not affect the parent.
     #
+    # A signal handler may call this. A block that the handler has interrupted also keeps the lock until its end.
+    #
     # @return [nil]
     def close
-      Thread.handle_interrupt(UNINTERRUPTED) { @inbox.close }
-      nil
+      Thread.handle_interrupt(UNINTERRUPTED) { Trap.outside { @inbox.close } }
     end
 
     # @return [Boolean]

@@ -26,7 +26,10 @@ module Portalock
     attr_reader :used_at, :ended_at
 
     # @param block [Boolean] whether the end of a block releases the lock
+    # @raise [ThreadError] the caller is a signal handler
     def initialize(inbox, block)
+      # A signal handler cannot lock the mutexes of an acquire. Let it fail now, before it waits or changes anything.
+      Mutex.new.synchronize { nil }
       super(inbox.mutex)
       @inbox = inbox
       @cancels = inbox.gate.cancels
