@@ -66,6 +66,8 @@ class LeaksTest < PortalockTest
   # Interrupts the block at this step. Ruby handles interrupts at the end of a method or block.
   def ends_before?(step, &block)
     trace = TracePoint.new(:return, :b_return, :c_return) do |point|
+      next if point.method_id == :backtrace # Ruby is in the middle of a raise, and a second one would be fatal.
+
       Thread.current.raise(Stop) if point.path.include?("lib/portalock/") && (step -= 1).zero?
     end
     trace.enable(target_thread: Thread.current, &block)
