@@ -17,6 +17,8 @@ const DEFAULT_STACK: usize = 2 << 20;
 /// Stack sizes are rounded up to a multiple of this, because macOS accepts only whole pages. No
 /// supported system has larger pages.
 const STACK_UNIT: usize = 64 << 10;
+/// Thread-local variables can take up to one unit of a stack before `stack_size` adds room for them.
+const MIN_STACK: usize = 2 * STACK_UNIT;
 
 /// A thread from `pthread_create`. Dropping this value detaches the thread.
 pub(crate) struct Pthread(libc::pthread_t);
@@ -38,8 +40,8 @@ impl Pthread {
                 Ok(thread) => return Ok(thread),
                 Err(refusal) => refusal,
             };
-            // glibc puts the program's thread-local variables on the stack, and refuses a stack
-            // that is too small for them. Asking for their size would need the loader's lock.
+            // glibc refuses a stack that is too small for the thread-local variables, which can
+            // happen if `thread_local_size` has missed some.
             match stack_size.checked_mul(2) {
                 Some(larger) if error == libc::EINVAL => stack_size = larger,
                 _ => return Err(io::Error::from_raw_os_error(error)),
@@ -114,7 +116,23 @@ fn stack_size() -> usize {
     static SIZE: OnceBox<usize> = OnceBox::new();
     let configured = || {
         let size: usize = env::var("RUST_MIN_STACK").ok()?.parse().ok()?;
-        size.max(1).checked_next_multiple_of(STACK_UNIT)
+        size.max(MIN_STACK).checked_next_multiple_of(STACK_UNIT)
     };
-    *SIZE.get_or_init(|| configured().unwrap_or(DEFAULT_STACK))
+    let size = *SIZE.get_or_init(|| configured().unwrap_or(DEFAULT_STACK));
+    size.saturating_add(thread_local_size() / STACK_UNIT * STACK_UNIT)
+}
+
+/// Estimates how much of each stack glibc takes for thread-local variables. Asking for the exact
+/// size would need the loader's lock. The variables of the program, and of the libraries that it
+/// links directly, lie between the thread's descriptor and libc's own `errno`.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn thread_local_size() -> usize {
+    // SAFETY: neither function has preconditions.
+    unsafe { libc::__errno_location().addr().abs_diff(libc::pthread_self() as usize) }
+}
+
+/// Other C libraries do not take that room from the requested stack.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn thread_local_size() -> usize {
+    0
 }

@@ -216,14 +216,22 @@ fn a_child_learns_of_a_loss_if_its_fork_began_before_the_fork_handlers_were_regi
 
 #[test]
 fn the_callback_thread_has_its_name_and_a_stack_of_the_promised_or_configured_size() {
-    let describe = |flags: &[&str], configured: &str| {
-        let recipe = Recipe { compiler: "cc", standard: "c11", flags, libraries: &["-lportalock"] };
-        let program = Program::compile_by(&recipe, &["tests/c/thread_stack.c"]);
-        succeed("the program", program.command().env("RUST_MIN_STACK", configured), 6 * LONG)
+    let source = "tests/c/thread_stack.c";
+    let plain = Recipe { compiler: "cc", standard: "c11", flags: &[], libraries: &["-lportalock"] };
+    let describe = |recipe: &Recipe, configured: &str| {
+        let program = Program::compile_by(recipe, &[source]);
+        succeed(source, program.command().env("RUST_MIN_STACK", configured), 6 * LONG)
     };
-    assert_eq!(describe(&[], ""), "portalock-call 2048");
-    assert_eq!(describe(&[], "5242000"), "portalock-call 5120");
-    assert_eq!(describe(&["-DTHREAD_LOCAL_KB=3000"], ""), "portalock-call 4096");
+    assert_eq!(describe(&plain, ""), "portalock-call 2048");
+    assert_eq!(describe(&plain, "5242000"), "portalock-call 5120");
+    // glibc would accept a stack of 2 MB for these variables, and leave the thread almost nothing.
+    let almost_full = Recipe { flags: &["-DTHREAD_LOCAL_KB=2036"], ..plain };
+    assert_eq!(describe(&almost_full, ""), "portalock-call 4032");
+    // The variables of a library that is loaded after libc show only when glibc refuses the stack.
+    let host = Program::compile_by(&plain, &[source]);
+    let late = host.compile_plugin(&Recipe { flags: &["-DTHREAD_LOCAL_KB=3000"], ..plain }, source);
+    let libraries = &["-lportalock", "-Wl,--no-as-needed", "-lc", late.to_str().unwrap()];
+    assert_eq!(describe(&Recipe { libraries, ..plain }, ""), "portalock-call 4096");
 }
 
 #[test]
