@@ -119,7 +119,7 @@ public:
     ///   any read of the grant was released in another thread, that works only without a limit, and up to 8 reads deep.
     /// - Nobody joins a grant that is lost. An inner read then waits until its timeout, and without a timeout it fails
     ///   with errc::lost after 10 s. But if this object has a limit, or any of its reads was ever released in another
-    ///   thread, the inner read keeps waiting for the end of the outer one. See "Read locks" in docs/cpp.md.
+    ///   thread, the inner read keeps waiting for the end of the outer one. docs/cpp.md has the details.
     [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }
@@ -622,10 +622,10 @@ private:
     template <class Callable>
     [[PORTALOCK_ABI]] detail::outcome start(mode wanted, timeout limit, Callable &&done)
     {
-        using kept = std::decay_t<Callable>;
+        using kept = detail::lock_callable<std::decay_t<Callable>>;
         return start_c(wanted, limit,
-            detail::callback<pl_acquired_callback>(
-                detail::call_acquired<kept>, std::forward<Callable>(done)));
+            detail::callback<pl_acquired_callback, kept>(
+                kept::call_acquired, std::forward<Callable>(done), turns_.get()));
     }
 
     [[PORTALOCK_ABI]] detail::outcome start_c(mode wanted, timeout limit, pl_acquired_callback done) noexcept
@@ -646,10 +646,10 @@ private:
     template <class Callable> [[PORTALOCK_ABI]] detail::outcome set_on_lost(Callable &&callable)
     {
         pl_lost_callback told = {nullptr, nullptr, nullptr};
-        using kept = std::decay_t<Callable>;
-        if constexpr (!std::is_null_pointer_v<kept>)
-            told = detail::callback<pl_lost_callback>(
-                detail::call_lost<kept>, std::forward<Callable>(callable));
+        using kept = detail::lock_callable<std::decay_t<Callable>>;
+        if constexpr (!std::is_null_pointer_v<std::decay_t<Callable>>)
+            told = detail::callback<pl_lost_callback, kept>(
+                kept::call_lost, std::forward<Callable>(callable), turns_.get());
         return detail::ask(pl_lock_on_lost, native_handle(), told);
     }
 

@@ -182,7 +182,8 @@ private:
         detail::outcome wrong = options.wrong();
         if (!wrong.ok())
             return wrong;
-        auto told = detail::callback<pl_term_callback>(call<std::decay_t<Callable>>, std::forward<Callable>(tell));
+        using kept = std::decay_t<Callable>;
+        auto told = detail::callback<pl_term_callback, kept>(call<kept>, std::forward<Callable>(tell));
         return detail::ask(pl_election_new, owner.native_handle(), detail::whole(name), options.native_handle(),
             limit.to_c(), told, election_.place());
     }

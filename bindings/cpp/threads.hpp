@@ -5,11 +5,11 @@ inline namespace PORTALOCK_RELEASE {
 
 using steady = std::chrono::steady_clock;
 
-/// Says whether the calling thread is the library's callback thread. Shared libraries have to agree on it.
-[[gnu::visibility("default")]] inline bool &is_callback_thread() noexcept
+/// The object whose callback the calling thread is running, if any. Shared libraries have to agree on it.
+[[gnu::visibility("default")]] inline const void *&callback_owner() noexcept
 {
-    static thread_local bool has_run_callback = false;
-    return has_run_callback;
+    static thread_local const void *object = nullptr;
+    return object;
 }
 
 /// One acquire of a thread. Lives until the call returns.
@@ -20,7 +20,8 @@ struct want {
     std::uint64_t epoch = 0;
     /// Whether a hold_guard will own the grant.
     bool is_guarded = false;
-    bool is_from_callback = is_callback_thread();
+    /// Whether the caller is a callback of the object that it locks.
+    bool is_from_callback = false;
     /// How many acquires the object had begun in the library when this waiter came.
     std::uint64_t begun_before = 0;
     want *next = nullptr;
@@ -172,7 +173,7 @@ public:
     }
     turnstile(const turnstile &) = delete;
     turnstile &operator=(const turnstile &) = delete;
-    /// Freeing the handle waits for a callback that is running, because it may still use this object. A callback that
+    /// Freeing the handle waits for a running callback of this object, which may still use it. A callback that
     /// waits for its turn would never return, so that wait is cancelled first. Other threads are left asleep: a program
     /// may exit while they wait for a static object, and an exception in one of them would abort it.
     ~turnstile()
@@ -199,6 +200,7 @@ public:
         if (is_opaque())
             return ask(pl_hold_acquire, handle(), mine.mode, mine.timeout_ms, &mine.hold);
         std::unique_lock<std::mutex> guard(mutex_);
+        mine.is_from_callback = callback_owner() == this;
         if (mine.is_from_callback && !handle_)
             return outcome::saying(PL_INVALID, "the lock object is being destroyed");
         overtake_if_due();
@@ -712,21 +714,38 @@ struct turnstile_deleter {
     }
 };
 
-/// Calls the callable for a loss. `context` points to the callable.
-template <class Callable> void call_lost(void *context, const pl_loss *raw) noexcept
-{
-    is_callback_thread() = true;
-    const loss told{static_cast<loss_reason>(raw->reason), view(raw->message)};
-    std::invoke(*static_cast<Callable *>(context), told);
-}
+/// The callable of a lock object's callback.
+template <class Callable> class lock_callable {
+public:
+    template <class Given>
+    lock_callable(Given &&given, const turnstile *object) : callable_(std::forward<Given>(given)), object_(object)
+    {
+    }
 
-/// Calls the callable for the end of an acquire. `context` points to the callable.
-template <class Callable>
-void call_acquired(void *context, pl_status status, const char *message) noexcept
-{
-    is_callback_thread() = true;
-    std::invoke(*static_cast<Callable *>(context), code_of(status), view(message));
-}
+    /// Calls the callable for a loss. `context` points to an object of this class.
+    static void call_lost(void *context, const pl_loss *raw) noexcept
+    {
+        const loss told{static_cast<loss_reason>(raw->reason), view(raw->message)};
+        static_cast<lock_callable *>(context)->call(told);
+    }
+
+    /// The same for the end of an acquire.
+    static void call_acquired(void *context, pl_status status, const char *message) noexcept
+    {
+        static_cast<lock_callable *>(context)->call(code_of(status), view(message));
+    }
+
+private:
+    template <class... Arguments> void call(Arguments &&...arguments)
+    {
+        callback_owner() = object_;
+        std::invoke(callable_, std::forward<Arguments>(arguments)...);
+        callback_owner() = nullptr;
+    }
+
+    Callable callable_;
+    const turnstile *object_;
+};
 
 template <class Callable>
 void call_log(void *context, pl_log_level level, const char *message) noexcept
@@ -734,19 +753,21 @@ void call_log(void *context, pl_log_level level, const char *message) noexcept
     std::invoke(*static_cast<Callable *>(context), static_cast<log_level>(level), view(message));
 }
 
-/// Makes a callback of the C interface that owns a callable. The callback is empty if the callable is.
-template <class Callback, class Call, class Callable> Callback callback(Call call, Callable &&callable)
+/// Makes a callback of the C interface that owns a `Kept`, which is constructed from the callable and `further`. The
+/// callback is empty if the callable is.
+template <class Callback, class Kept, class Call, class Callable, class... Further>
+Callback callback(Call call, Callable &&callable, Further... further)
 {
-    using kept = std::decay_t<Callable>;
     if (is_empty(callable))
         return {nullptr, nullptr, nullptr};
-    return {new kept(std::forward<Callable>(callable)), call, destroy<kept>};
+    return {new Kept(std::forward<Callable>(callable), further...), call, destroy<Kept>};
 }
 
 /// Makes a callable the log handler, through this function of the C interface.
 template <class Setter, class Callable> outcome set_handler(Setter setter, log_level level, Callable &&callable)
 {
-    auto handler = callback<pl_log_handler>(call_log<std::decay_t<Callable>>, std::forward<Callable>(callable));
+    using kept = std::decay_t<Callable>;
+    auto handler = callback<pl_log_handler, kept>(call_log<kept>, std::forward<Callable>(callable));
     return ask(setter, static_cast<pl_log_level>(level), handler);
 }
 

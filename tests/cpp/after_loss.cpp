@@ -83,14 +83,18 @@ static void the_destructor_cancels_the_wait_of_the_callback(const pl::client &cl
     CHECK(first == pl::errc::cancelled && second == pl::errc::invalid);
 }
 
-// If the destructor cancelled this thread's wait, its exception would abort the program.
-static void a_thread_may_wait_for_a_static_lock_at_exit(const pl::client &client)
+// If the destructor cancelled these waits, their exceptions would abort the program.
+static void other_threads_and_callbacks_may_wait_for_a_static_lock_at_exit(const pl::client &client)
 {
     CHECK(std::atexit([] { std::this_thread::sleep_for(200ms); }) == 0);
     static pl::lock lock(client, "static");
     lock.lock();
     std::thread([] { lock.lock(); }).detach();
     await_waiters(client, 1);
+    static auto *const never_destroyed = new pl::lock(client, "other");
+    never_destroyed->acquire_start(pl::mode::none, 60s, [](std::error_code, std::string_view) { lock.lock(); });
+    AWAIT(never_destroyed->is_held());
+    await_waiters(client, 2);
 }
 
 int main(int argc, char **argv)
@@ -100,5 +104,5 @@ int main(int argc, char **argv)
     const pl::client client(argv[1]);
     dispatchers_outwait_a_nested_read(client);
     the_destructor_cancels_the_wait_of_the_callback(client);
-    a_thread_may_wait_for_a_static_lock_at_exit(client);
+    other_threads_and_callbacks_may_wait_for_a_static_lock_at_exit(client);
 }
