@@ -19,6 +19,7 @@ class Step
   def initialize(words, locks)
     @id, pause, object, @mode, @wait, time, @style, @connection, work, @ending = words
     @pause, @time, @work = [pause, time, work].map { |milliseconds| Integer(milliseconds) / 1000.0 }
+    @time = nil if @wait == "forever"
     @lock = locks.fetch(object)
     @hold = nil
     @is_released = false
@@ -26,7 +27,7 @@ class Step
 
   def acquire
     record("asks")
-    status = @wait == "cancel" ? cancellable { call(nil) } : status_of { call(@wait == "forever" ? nil : @time) }
+    status = @wait == "cancel" ? cancellable { call(nil) } : status_of { call(@time) }
     record("answer", status)
     return false unless status == "ok"
 
@@ -146,24 +147,29 @@ class Program
   end
 
   def play(steps)
-    previous = outer = nil
-    workers = []
-    steps.each do |step|
+    previous = nil
+    remainders = steps.filter_map do |step|
       sleep step.pause
       next unless step.acquire
 
       previous&.use_stale_handle
       previous = step
-      step.cut_connection if step.cut?
-      @callback_began.pop if step.cut? && step.ending == "close"
-      case step.ending
-      when "hand" then workers << Thread.new { step.work_and_release }
-      when "release", "close" then step.work_and_release
-      when "nest" then outer = step
-      end
+      use_hold(step)
     end
-    outer&.work_and_release
-    workers.each(&:join)
+    remainders.each(&:call)
+  end
+
+  # Returns what is left to do after the thread's last step, if anything.
+  def use_hold(step)
+    if step.cut?
+      step.cut_connection
+      @callback_began.pop if step.ending == "close"
+    end
+    return Thread.new { step.work_and_release }.method(:join) if step.ending == "hand"
+    return step.method(:work_and_release) if step.ending == "nest"
+
+    step.work_and_release unless step.ending == "forget"
+    nil
   end
 end
 
