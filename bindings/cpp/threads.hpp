@@ -718,7 +718,8 @@ struct turnstile_deleter {
 template <class Callable> class lock_callable {
 public:
     template <class Given>
-    lock_callable(Given &&given, const turnstile *object) : callable_(std::forward<Given>(given)), object_(object)
+    lock_callable(Given &&given, const turnstile *object)
+        : callable_(new Callable(std::forward<Given>(given))), object_(object)
     {
     }
 
@@ -739,11 +740,12 @@ private:
     template <class... Arguments> void call(Arguments &&...arguments)
     {
         callback_owner() = object_;
-        std::invoke(callable_, std::forward<Arguments>(arguments)...);
+        std::invoke(*callable_, std::forward<Arguments>(arguments)...);
         callback_owner() = nullptr;
     }
 
-    Callable callable_;
+    /// It is allocated separately, because its class may have an `operator new` of its own.
+    std::unique_ptr<Callable> callable_;
     const turnstile *object_;
 };
 
