@@ -64,19 +64,23 @@ class CallbacksTest < PortalockTest
     end
   end
 
-  def test_exit_in_a_callback_reaches_the_main_thread_and_the_next_callback_runs
+  def test_exit_in_a_callback_reaches_the_main_thread_once_and_the_next_callback_runs
     child = ruby(<<~RUBY)
       Portalock.logger = nil
       client = Portalock::Client.new("memory://exit")
-      first, second = %w[a b].map { |name| client.lock(name, hold_at_most: 0.1) }
+      first, second, third = %w[a b c].map { |name| client.lock(name, hold_at_most: 0.1) }
       told = Queue.new
-      first.on_lost { second.acquire; sleep 0.01 until second.loss; exit 3 }
-      second.on_lost { told << "told" }
-      at_exit { print told.pop }
+      first.on_lost do
+        # The loss of the third lock shows that the callback of the second is queued.
+        [second, third].each { |lock| lock.acquire; sleep 0.01 until lock.loss }
+        exit 3
+      end
+      second.on_lost { told << "told"; exit 4 }
+      at_exit { print told.pop; sleep 0.3; print " and cleaned up" }
       first.acquire
       sleep
     RUBY
-    assert_equal "told", Timeout.timeout(LONG) { child.read }
+    assert_equal "told and cleaned up", Timeout.timeout(LONG) { child.read }
     assert_equal 3, Process.wait2(child.pid).last.exitstatus
   end
 

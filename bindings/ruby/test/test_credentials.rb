@@ -29,6 +29,7 @@ class CredentialsTest < PortalockTest
 
   def test_a_forked_child_has_the_new_credentials
     replace_user
+    assert_raises(Portalock::Invalid) { @client.set_credentials(password: "too long" * 10_000) }
     child = fork do
       @client.lock("forked") { exit!(0) }
     ensure

@@ -56,11 +56,19 @@ class LeaksTest < PortalockTest
   def assert_no_leak(&block)
     mine = client("memory://leaks")
     before = Ledger::LIVE.keys
-    Thread.new { block.call(mine) && nil }.join
+    without_finalizers { Thread.new { block.call(mine) && nil }.join }
     eventually("the end of all objects") do
       GC.start
       (Ledger::LIVE.keys - before).empty?
     end
+  end
+
+  # A trace would raise its exception inside a finalizer too, which is not one of the steps under test.
+  def without_finalizers
+    GC.disable
+    yield
+  ensure
+    GC.enable
   end
 
   # Interrupts the block at this step. Ruby handles interrupts at the end of a method or block.

@@ -72,6 +72,7 @@ class TrapsTest < PortalockTest
 
   # At some of these steps, the interrupted code has a mutex that the close needs.
   def test_a_close_at_every_step_of_an_acquire_ends_it
+    GC.disable # The trace would also see the steps of a finalizer, during which Ruby runs no signal handler.
     @lock.acquire
     steps = (1..).find do |step|
       mine = client
@@ -89,6 +90,8 @@ class TrapsTest < PortalockTest
       last
     end
     assert_operator steps, :>, 20
+  ensure
+    GC.enable
   end
 
   def test_an_interrupted_block_keeps_its_lock_until_its_end
@@ -122,6 +125,16 @@ class TrapsTest < PortalockTest
     @lock.acquire
     Thread.stub(:new, ->(*) { raise ThreadError }) { assert_raises(ThreadError) { trapped { @client.close } } }
     assert_usable(closed: false)
+  end
+
+  def test_a_close_needs_no_thread_while_another_thread_runs_the_block
+    inside = Queue.new
+    worker = Thread.new { assert_raises(Portalock::Invalid) { @lock.synchronize { inside.pop } } }
+    eventually { inside.num_waiting == 1 }
+    Thread.stub(:new, ->(*) { raise ThreadError }) { trapped { @lock.close } }
+    inside.close
+    assert worker.join(LONG)
+    assert_usable(closed: true)
   end
 
   def test_refused_credentials_are_not_used_later_in_a_forked_child

@@ -140,9 +140,8 @@ module Portalock
       user = Arguments.text(user || "", "the user")
       user = @credentials&.first if user.empty?
       password = Arguments.text(password, "the password")
-      client = pointer # In a forked child this can fail, and the old credentials then have to stay.
+      Native.call(:pl_client_set_credentials, pointer, user, password)
       @credentials = [user, password]
-      Native.call(:pl_client_set_credentials, client, *@credentials)
       nil
     end
 
@@ -196,7 +195,7 @@ module Portalock
     # @return [nil]
     def close
       Thread.handle_interrupt(Object => :never) do
-        Trap.outside do
+        TrapContext.outside(optional: @handle.forked?) do
           @pump.inboxes.each(&:close)
           @pump.close(@handle)
         end

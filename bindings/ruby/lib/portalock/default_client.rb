@@ -60,7 +60,7 @@ module Portalock
     # @return [nil]
     def configure
       yield @configuration
-      Trap.outside { @making.synchronize { @client = nil } }
+      TrapContext.outside { @making.synchronize { @client = nil } }
     end
 
     # @return [Client] the default client. It is made at its first use, and again after {.configure} or after it was

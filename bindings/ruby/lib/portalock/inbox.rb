@@ -173,14 +173,16 @@ module Portalock
         free_unless_needed
       end
       @releaser.wake
-      # A thread leaves the queue of the gate only after its attempt is known here.
-      return unless @gate.waiting? || @attempt || @term
+      return unless waited_for?
       return if @handle.forked?
 
       @gate.cancel
       @term&.wake
       give_up("the lock was closed")
     end
+
+    # @return [Boolean] whether {#close} has no handle to free and no acquire or term to end, and so locks no mutex
+    def closes_without_mutex? = @handle.forked? || (@gate.foreign_block? && !waited_for?)
 
     # Called after each release that was pending.
     def after_release
@@ -189,6 +191,9 @@ module Portalock
     end
 
     private
+
+    # A thread leaves the queue of the gate only after its attempt is known here.
+    def waited_for? = @gate.waiting? || @attempt || @term
 
     # A freed handle would drop the event of a pending release.
     def free_unless_needed

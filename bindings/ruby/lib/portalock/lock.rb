@@ -314,7 +314,9 @@ module Portalock
     #
     # @return [nil]
     def close
-      Thread.handle_interrupt(UNINTERRUPTED) { Trap.outside { @inbox.close } }
+      Thread.handle_interrupt(UNINTERRUPTED) do
+        TrapContext.outside(optional: @inbox.closes_without_mutex?) { @inbox.close }
+      end
     end
 
     # @return [Boolean]

@@ -204,11 +204,13 @@ module Portalock
     def initialize
       @queue = Thread::Queue.new
       @thread = nil
+      # How many callbacks have passed a SystemExit on to the main thread.
+      @exits = 0
     end
 
     # Only one thread at a time may call this.
     def call(handler, loss)
-      @queue << [handler, loss]
+      @queue << [handler, loss, @exits]
       resume
     end
 
@@ -235,17 +237,25 @@ module Portalock
     end
 
     def run
-      while (handler, loss = @queue.pop)
-        begin
-          Thread.current[:portalock_loss] = loss
-          handler.call(loss)
-        rescue StandardError, ScriptError => e
-          warn "portalock: on_lost failed: #{e.full_message}"
-        end
+      while (handler, loss, exits_before = @queue.pop)
+        report(handler, loss, exits_before)
         # Drop the reference. The callback probably refers to its lock, and would keep it alive until the next
         # loss.
         handler = nil
       end
+    end
+
+    def report(handler, loss, exits_before)
+      Thread.current[:portalock_loss] = loss
+      handler.call(loss)
+    rescue StandardError, ScriptError => e
+      warn "portalock: on_lost failed: #{e.full_message}"
+    rescue SystemExit
+      # If locks are lost together and each callback exits, a second exit would interrupt the program's clean-up.
+      return if @exits > exits_before
+
+      @exits += 1
+      raise
     end
   end
 end

@@ -96,7 +96,7 @@ module Portalock
       watch = Handle.new(:pl_leader_watch_free) { |place| Native.make(:pl_leader_watch_new, pointer, name, place) }
       loop { yield(*next_leader(watch.pointer)) }
     ensure
-      Thread.handle_interrupt(UNINTERRUPTED) { Trap.outside { watch.close } if watch }
+      Thread.handle_interrupt(UNINTERRUPTED) { TrapContext.outside { watch.close } if watch }
     end
 
     # Returns the locks in use, in the order of their names. In a cluster it asks all masters.

@@ -3,7 +3,7 @@
 module Portalock
   # Helps the methods that need a mutex, which Ruby does not let a signal handler or a finalizer lock.
   # @api private
-  module Trap
+  module TrapContext
     # For how many seconds a signal handler waits for a thread that is blocked.
     PATIENCE = 0.25
     private_constant :PATIENCE
@@ -13,18 +13,31 @@ module Portalock
       # interrupt mask. The handler waits for that thread unless it stays blocked: it may need a mutex that the
       # interrupted code has, and can then finish only after the handler.
       #
+      # @param optional [Boolean] whether the block needs no mutex at present. It then runs in the handler itself if the
+      #   thread cannot start
       # @return [nil]
       # @raise [ThreadError] the thread cannot start, so the block has not run
-      def outside(&)
+      def outside(optional: false, &block)
         Mutex.new.synchronize { nil }
       rescue ThreadError
-        await(Thread.new(&))
+        in_new_thread(optional, &block)
       else
         yield
         nil
       end
 
       private
+
+      def in_new_thread(optional, &)
+        thread = Thread.new(&)
+      rescue ThreadError
+        raise unless optional
+
+        yield
+        nil
+      else
+        await(thread)
+      end
 
       # Bypasses a fiber scheduler, which would run other fibers in the middle of the interrupted code.
       def await(thread)
