@@ -65,7 +65,15 @@ class CallbacksTest < PortalockTest
   end
 
   def test_exit_in_a_callback_reaches_the_main_thread_once_and_the_next_callback_runs
+    ["exit 4", "raise Interrupt"].each { |ending| assert_only_the_first_exit_counts(ending) }
+  end
+
+  private
+
+  def assert_only_the_first_exit_counts(second_ending)
     child = ruby(<<~RUBY)
+      $VERBOSE = nil
+      Thread.abort_on_exception = true
       Portalock.logger = nil
       client = Portalock::Client.new("memory://exit")
       first, second, third = %w[a b c].map { |name| client.lock(name, hold_at_most: 0.1) }
@@ -75,7 +83,7 @@ class CallbacksTest < PortalockTest
         [second, third].each { |lock| lock.acquire; sleep 0.01 until lock.loss }
         exit 3
       end
-      second.on_lost { told << "told"; exit 4 }
+      second.on_lost { told << "told"; #{second_ending} }
       at_exit { print told.pop; sleep 0.3; print " and cleaned up" }
       first.acquire
       sleep
@@ -83,8 +91,6 @@ class CallbacksTest < PortalockTest
     assert_equal "told and cleaned up", Timeout.timeout(LONG) { child.read }
     assert_equal 3, Process.wait2(child.pid).last.exitstatus
   end
-
-  private
 
   # Returns a held lock whose callback records this number, and then yields.
   def held(number)

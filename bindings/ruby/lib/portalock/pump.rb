@@ -204,13 +204,13 @@ module Portalock
     def initialize
       @queue = Thread::Queue.new
       @thread = nil
-      # How many callbacks have passed a SystemExit on to the main thread.
-      @exits = 0
+      # The latest thread that an exception from a callback has ended.
+      @failed = nil
     end
 
     # Only one thread at a time may call this.
     def call(handler, loss)
-      @queue << [handler, loss, @exits]
+      @queue << [handler, loss, (@thread if @thread&.alive?)]
       resume
     end
 
@@ -237,25 +237,25 @@ module Portalock
     end
 
     def run
-      while (handler, loss, exits_before = @queue.pop)
-        report(handler, loss, exits_before)
+      while (handler, loss, queued_for = @queue.pop)
+        report(handler, loss, may_escape: queued_for.nil? || queued_for != @failed)
         # Drop the reference. The callback probably refers to its lock, and would keep it alive until the next
         # loss.
         handler = nil
       end
     end
 
-    def report(handler, loss, exits_before)
+    # An exception that is no ordinary error, such as SystemExit or Interrupt, escapes and can reach the main thread. The
+    # callbacks that were queued behind it do not get to do the same, which would interrupt the program's clean-up.
+    def report(handler, loss, may_escape:)
       Thread.current[:portalock_loss] = loss
       handler.call(loss)
-    rescue StandardError, ScriptError => e
-      warn "portalock: on_lost failed: #{e.full_message}"
-    rescue SystemExit
-      # If locks are lost together and each callback exits, a second exit would interrupt the program's clean-up.
-      return if @exits > exits_before
-
-      @exits += 1
-      raise
+    rescue Exception => e # rubocop:disable Lint/RescueException
+      if may_escape && !e.is_a?(StandardError) && !e.is_a?(ScriptError)
+        @failed = Thread.current
+        raise
+      end
+      warn "portalock: on_lost failed: #{e.full_message}" unless e.is_a?(SystemExit)
     end
   end
 end
