@@ -65,15 +65,20 @@ class CallbacksTest < PortalockTest
   end
 
   def test_exit_in_a_callback_reaches_the_main_thread_once_and_the_next_callback_runs
-    ["exit 4", "raise Interrupt"].each { |ending| assert_only_the_first_exit_counts(ending) }
+    assert_one_clean_exit("exit 3", "exit 4")
+    assert_one_clean_exit("exit 3", "Thread.abort_on_exception = true; raise Interrupt")
+    assert_one_clean_exit("exit 3", "Thread.abort_on_exception = true; def Warning.warn(*) = raise; raise")
+  end
+
+  def test_a_callback_can_exit_after_one_whose_exception_has_not_reached_the_main_thread
+    assert_one_clean_exit("raise NoMemoryError", "exit 3")
   end
 
   private
 
-  def assert_only_the_first_exit_counts(second_ending)
+  def assert_one_clean_exit(first_ending, second_ending)
     child = ruby(<<~RUBY)
-      $VERBOSE = nil
-      Thread.abort_on_exception = true
+      Thread.report_on_exception = false
       Portalock.logger = nil
       client = Portalock::Client.new("memory://exit")
       first, second, third = %w[a b c].map { |name| client.lock(name, hold_at_most: 0.1) }
@@ -81,7 +86,7 @@ class CallbacksTest < PortalockTest
       first.on_lost do
         # The loss of the third lock shows that the callback of the second is queued.
         [second, third].each { |lock| lock.acquire; sleep 0.01 until lock.loss }
-        exit 3
+        #{first_ending}
       end
       second.on_lost { told << "told"; #{second_ending} }
       at_exit { print told.pop; sleep 0.3; print " and cleaned up" }

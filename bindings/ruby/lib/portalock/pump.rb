@@ -204,8 +204,8 @@ module Portalock
     def initialize
       @queue = Thread::Queue.new
       @thread = nil
-      # The latest thread that an exception from a callback has ended.
-      @failed = nil
+      # The latest callback thread whose exception Ruby has raised in the main thread too.
+      @interrupter = nil
     end
 
     # Only one thread at a time may call this.
@@ -238,24 +238,34 @@ module Portalock
 
     def run
       while (handler, loss, queued_for = @queue.pop)
-        report(handler, loss, may_escape: queued_for.nil? || queued_for != @failed)
+        interrupting_once(queued_for) { report(handler, loss) }
         # Drop the reference. The callback probably refers to its lock, and would keep it alive until the next
         # loss.
         handler = nil
       end
     end
 
-    # An exception that is no ordinary error, such as SystemExit or Interrupt, escapes and can reach the main thread. The
-    # callbacks that were queued behind it do not get to do the same, which would interrupt the program's clean-up.
-    def report(handler, loss, may_escape:)
+    def report(handler, loss)
       Thread.current[:portalock_loss] = loss
       handler.call(loss)
+    rescue StandardError, ScriptError => e
+      warn "portalock: on_lost failed: #{e.full_message}"
+    end
+
+    # A callback can interrupt the main thread with an exception, as +exit+ does. The callbacks that were queued behind
+    # it still run, but must not do the same, because that would cut the program's clean-up short.
+    def interrupting_once(queued_for)
+      yield
     rescue Exception => e # rubocop:disable Lint/RescueException
-      if may_escape && !e.is_a?(StandardError) && !e.is_a?(ScriptError)
-        @failed = Thread.current
-        raise
-      end
-      warn "portalock: on_lost failed: #{e.full_message}" unless e.is_a?(SystemExit)
+      raise unless reaches_main_thread?(e)
+      return if queued_for && queued_for == @interrupter
+
+      @interrupter = Thread.current
+      raise
+    end
+
+    def reaches_main_thread?(exception)
+      exception.is_a?(SystemExit) || Thread.abort_on_exception || Thread.current.abort_on_exception || $DEBUG
     end
   end
 end
