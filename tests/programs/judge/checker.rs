@@ -339,7 +339,7 @@ impl<'a> Checker<'a> {
     fn is_behind_silence(&self, refused: &Attempt) -> bool {
         self.attempts.iter().any(|other| {
             let silent_until = match other.answer.status.as_str() {
-                "cancelled" | "unresponsive" => other.answer.at + UNDER_WAY,
+                "cancelled" | "timeout" | "unresponsive" => other.answer.at + UNDER_WAY,
                 _ => other.answer.at,
             };
             share_an_object(refused, other)

@@ -97,6 +97,18 @@ fn only_an_impatient_thread_behind_a_long_acquire_may_blame_the_server() {
     assert_eq!(count_faults(true, 1_000), 1);
 }
 
+/// Go reports the deadline of a context as a timeout, even if the server has never answered.
+#[test]
+fn the_silence_of_the_server_outlasts_an_acquire_that_times_out() {
+    let steps = vec![Step { wait: Wait::Timeout(400), ..Step::WRITE }, SECOND_READ];
+    let script = Script { fails_when_locked: true, steps, ..Script::default() };
+    let blamed_at = |time| {
+        format!("0 0 asks, 0 400 answer timeout, 1 {time} asks, 1 {time} answer unresponsive")
+    };
+    assert!(faults(Language::Go, &script, &blamed_at(510)).is_empty());
+    assert_eq!(faults(Language::Go, &script, &blamed_at(1_500)).len(), 1);
+}
+
 #[test]
 fn a_writer_that_many_readers_overtake_is_a_fault() {
     let mut steps = vec![RIVAL];
