@@ -71,6 +71,19 @@ class RacesTest < PortalockTest
     holder&.kill&.join
   end
 
+  def test_an_interrupted_thread_leaves_no_other_waiting_for_the_start_of_the_event_thread
+    mine = client
+    waiters = nil
+    trace = TracePoint.new(:call) do |point|
+      next unless point.method_id == :kept_open
+
+      waiters = Array.new(2) { |number| start_blocked_acquire(mine.lock("#{lock_name}-#{number}")) }
+    end
+    trace.enable(target_thread: Thread.current) { mine.start_pump }
+    waiters.first.kill
+    assert waiters.last.join(LONG)
+  end
+
   def test_an_acquire_waits_until_an_unwanted_grant_is_released
     holder = held_elsewhere
     lock = client.lock(lock_name)
@@ -101,6 +114,10 @@ class RacesTest < PortalockTest
     lock.release
   rescue Portalock::NotHeld, Portalock::Lost
     nil
+  end
+
+  def start_blocked_acquire(lock)
+    Thread.new { lock.synchronize(timeout: LONG) { nil } }.tap { |thread| eventually { thread.stop? } }
   end
 
   # Runs the block in another thread when an acquire calls the method +step+.

@@ -50,7 +50,7 @@ module Portalock
                    keepalive: keepalive, idle_timeout: idle_timeout, prefix: prefix, password_file: password_file }
       @settings = settings.update(Arguments.tls(**tls))
       @credentials = nil
-      @renewal = Mutex.new
+      @renewal = RelayingMutex.new
       @directory = FilePaths.working_directory
       make_handle(@url, @settings)
     end

@@ -51,7 +51,7 @@ module Portalock
   @configuration = Configuration.new
   @client = nil
   @directory_before_daemon = nil
-  @making = Mutex.new
+  @making = RelayingMutex.new
 
   class << self
     # Changes the settings of the default client. Locks that exist already keep their client.

@@ -14,7 +14,7 @@ module Portalock
     include Acquiring
     include Described
 
-    RENEWAL = Mutex.new
+    RENEWAL = RelayingMutex.new
     private_constant :RENEWAL
 
     # @return [String]

@@ -42,7 +42,7 @@ module Portalock
       def write(level, line, _kind) = logger&.public_send(level, "portalock: #{line}")
     end
 
-    @mutex = Mutex.new
+    @mutex = RelayingMutex.new
     @sink = StandardErrorLog.new(ENV.fetch("PORTALOCK_LOG", ""))
     @thread = nil
     @warned = {}

@@ -7,7 +7,7 @@ module Portalock
   class Maker
     MODES = { shared: Native::MODE_SHARED, exclusive: Native::MODE_EXCLUSIVE }.freeze
     MAX_NAME_BYTES = 1024
-    BUILDING = Mutex.new
+    BUILDING = RelayingMutex.new
     private_constant :MODES, :MAX_NAME_BYTES, :BUILDING
 
     class << self

@@ -25,7 +25,7 @@ module Portalock
       @inboxes = ObjectSpace::WeakMap.new
       @keys = {}
       @latest_key = 0
-      @mutex = Mutex.new
+      @mutex = RelayingMutex.new
       @running = false
       @io = @closed_client = nil
       @callbacks = Callbacks.new

@@ -15,7 +15,7 @@ module Portalock
     def initialize(lock)
       @lock = lock
       @hold = lock.hold
-      @mutex = Mutex.new
+      @mutex = RelayingMutex.new
       @ended = ConditionVariable.new
       @over = false
     end
