@@ -44,7 +44,7 @@ func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (h
 
 // try makes one attempt to get the lock. It returns nil without an error if another holder or waiter comes first.
 func (c *mutexCore) try(ctx context.Context, mode C.pl_mode, why purpose) (*holding, error) {
-	if entered, err := c.tryEnter(ctx, mode); !entered {
+	if entered, err := c.tryEnter(ctx, mode, nil); !entered {
 		return nil, err
 	}
 	held, err := c.run(ctx, mode, noDeadline, 0, why)
@@ -114,14 +114,19 @@ func (c *mutexCore) enter(ctx context.Context, mode C.pl_mode, begun time.Time) 
 	// With WithFailWhenLocked a writer does not wait for its turn, and a reader must not wait in two cases. Inside a
 	// function that holds this lock, the reader would wait for itself. While the server cannot be used, the acquire
 	// ahead of the reader may never end.
-	if c.isWriter(mode) || c.isNested(ctx, mode) || c.outage() != nil {
-		if entered, err := c.tryEnter(ctx, mode); entered || err != nil {
+	var outage *Error
+	mayWait := !c.isWriter(mode) && !c.isNested(ctx, mode)
+	if mayWait {
+		outage = c.outage()
+	}
+	if !mayWait || outage != nil {
+		if entered, err := c.tryEnter(ctx, mode, outage); entered || err != nil {
 			return err
 		}
 		return c.gateError(StatusLocked)
 	}
 	if !c.addWaitingReader() {
-		if err := c.refuse(ctx); err != nil {
+		if err := c.refuse(ctx, nil); err != nil {
 			return err
 		}
 		return c.gateError(StatusLocked)
@@ -194,8 +199,8 @@ func (c *mutexCore) gateError(status Status) *Error {
 
 // tryEnter passes the gate, the channel at which goroutines take turns, if no other goroutine uses the Mutex. It
 // returns whether it has passed. It waits only if a cancelled acquire still occupies the gate, because that acquire is
-// about to end.
-func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode) (bool, error) {
+// about to end. outage is as in refuse.
+func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode, outage *Error) (bool, error) {
 	for ctx.Err() == nil {
 		passed, ending := c.passGate(mode)
 		if passed {
@@ -209,7 +214,7 @@ func (c *mutexCore) tryEnter(ctx context.Context, mode C.pl_mode) (bool, error) 
 		case <-ctx.Done():
 		}
 	}
-	return false, c.refuse(ctx)
+	return false, c.refuse(ctx, outage)
 }
 
 // passGate passes the gate without waiting. It fails if the gate is occupied, and for a writer also while readers wait
@@ -233,7 +238,10 @@ func (c *mutexCore) passGate(mode C.pl_mode) (passed bool, ending <-chan struct{
 // refuse returns the error for a call that gives up without passing the gate: ctx has ended, the Mutex is closed, or
 // the server cannot be used. It returns nil if the only obstacle is another goroutine that uses this Mutex. It also
 // counts the call in the statistics, unless the reason is that the Mutex is closed.
-func (c *mutexCore) refuse(ctx context.Context) error {
+//
+// A caller that gives up because of an outage passes that outage. It may be over by now, and a reader would then be told
+// that a lock is taken although only readers use it.
+func (c *mutexCore) refuse(ctx context.Context, outage *Error) error {
 	if ctx.Err() != nil {
 		c.tally.endsAtOnce(outcomeOf(ctx))
 		return contextError(ctx, c.name, nil)
@@ -241,7 +249,10 @@ func (c *mutexCore) refuse(ctx context.Context) error {
 	if _, err := c.use(); err != nil {
 		return err
 	}
-	if outage := c.outage(); outage != nil {
+	if outage == nil {
+		outage = c.outage()
+	}
+	if outage != nil {
 		c.tally.endsAtOnce(outage.Status)
 		return outage
 	}
