@@ -210,7 +210,8 @@ module Portalock
 
     # Only one thread at a time may call this.
     def call(handler, loss)
-      @queue << [handler, loss, (@thread if @thread&.alive?)]
+      # An interruption lies in the past only once its thread has ended.
+      @queue << [handler, loss, (@interrupter unless @interrupter&.alive?)]
       resume
     end
 
@@ -237,8 +238,8 @@ module Portalock
     end
 
     def run
-      while (handler, loss, queued_for = @queue.pop)
-        interrupting_once(queued_for) { report(handler, loss) }
+      while (handler, loss, past_interrupter = @queue.pop)
+        interrupting_once(past_interrupter) { report(handler, loss) }
         # Drop the reference. The callback probably refers to its lock, and would keep it alive until the next
         # loss.
         handler = nil
@@ -254,11 +255,11 @@ module Portalock
 
     # A callback can interrupt the main thread with an exception, as +exit+ does. The callbacks that were queued behind
     # it still run, but must not do the same, because that would cut the program's clean-up short.
-    def interrupting_once(queued_for)
+    def interrupting_once(past_interrupter)
       yield
     rescue Exception => e # rubocop:disable Lint/RescueException
       raise unless reaches_main_thread?(e)
-      return if queued_for && queued_for == @interrupter
+      return unless past_interrupter == @interrupter
 
       @interrupter = Thread.current
       raise
