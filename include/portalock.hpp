@@ -1429,17 +1429,19 @@ private:
         mine.begun_before = begun_;
         queue(mine);
         bool in_time = is_over();
-        const bool waits = !in_time && may_wait(mine);
+        outcome outage;
+        bool is_waiting = !in_time && may_wait(mine, outage);
+        const bool waits = is_waiting;
         bool waits_for_itself = false;
         // A cancel may have come while is_over() had the mutex unlocked.
-        while (!in_time && may_wait(mine) && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
+        while (is_waiting && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
             waits_for_itself = !deadline && steady::now() - begun >= nested_read_patience && is_nested_in_lost_read(mine);
             if (waits_for_itself)
                 break;
             await_change(mine, guard, deadline);
             in_time = is_over();
+            is_waiting = !in_time && may_wait(mine, outage);
         }
-        const pl_status failure = !in_time && may_wait(mine) ? PL_TIMEOUT : PL_LOCKED;
         leave_queue(mine);
         if (waits)
             mine.waited_us = std::chrono::ceil<std::chrono::microseconds>(steady::now() - begun).count();
@@ -1450,18 +1452,24 @@ private:
             return outcome(PL_CANCELLED);
         if (waits_for_itself)
             return outcome::saying(PL_LOST, "this thread has to release its outer read lock before it can read again");
-        return in_time ? outcome() : refusal(mine, failure);
+        if (!outage.ok())
+            return outage;
+        return in_time ? outcome() : refusal(mine, is_waiting ? PL_TIMEOUT : PL_LOCKED);
     }
 
     /// With `fail_when_locked`, a reader still waits for other readers, because they do not conflict: while one of them
     /// acquires or releases, and while they have used a part of the limit. It does not wait if the server cannot be used.
-    bool may_wait(const want &mine) const noexcept
+    /// `outage` then receives the reason, because the outage may be over by the time that the caller reports it.
+    bool may_wait(const want &mine, outcome &outage) const noexcept
     {
         if (mine.timeout_ms == 0 || !impatient_)
             return mine.timeout_ms != 0;
         const bool is_behind_reader = phase_ == phase::idle || (phase_ == phase::changing && mode_ == PL_MODE_SHARED) ||
                                       (phase_ == phase::shared && has_limit());
-        return mine.mode == PL_MODE_SHARED && is_behind_reader && ask(pl_lock_outage, handle()).ok();
+        if (mine.mode != PL_MODE_SHARED || !is_behind_reader)
+            return false;
+        outage = ask(pl_lock_outage, handle());
+        return outage.ok();
     }
 
     /// Returns why a caller has not got its turn.

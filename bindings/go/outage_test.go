@@ -2,6 +2,7 @@ package portalock
 
 import (
 	"context"
+	"errors"
 	"os"
 	"testing"
 	"time"
@@ -48,4 +49,32 @@ func TestAStandbyShowsAnOutageUntilItIsOver(t *testing.T) {
 	eventually(t, "the permit", func() bool { stats, _ := client.Stats(); return stats.Waiting == 1 })
 	s.kill()
 	awaitStalled(t, client, 1)
+}
+
+// hookedContext calls hook whenever a call checks whether it was cancelled.
+type hookedContext struct {
+	context.Context
+	hook func()
+}
+
+func (c hookedContext) Err() error {
+	c.hook()
+	return c.Context.Err()
+}
+
+func TestAReaderThatGivesUpIsToldOfAnOutageThatHasJustEnded(t *testing.T) {
+	s := start(t)
+	mutex := named(t, s.client(t), "report", WithFailWhenLocked(), WithSessionTimeout(time.Minute))
+	s.pause()
+	firstReader := together(t, 1, func(int) error { return mutex.RLock(background) })
+	eventually(t, "the outage", func() bool { return mutex.core.outage() != nil })
+	// The second reader first checks its context after it has seen the outage, and before it chooses its error.
+	endOutage := func() {
+		s.resume()
+		eventually(t, "the end of the outage", func() bool { return mutex.core.outage() == nil })
+	}
+	if err := mutex.RLock(hookedContext{background, endOutage}); !errors.Is(err, ErrUnresponsive) {
+		t.Fatal(err)
+	}
+	firstReader(nil)
 }

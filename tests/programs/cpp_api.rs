@@ -118,6 +118,11 @@ fn a_stall_gives_one_of_two_readers_the_result_of_a_single_reader() {
 }
 
 #[test]
+fn a_reader_that_gives_up_is_told_of_an_outage_that_has_just_ended() {
+    run_program(GCC, "c++17", &[], "tests/cpp/ending_outage.cpp");
+}
+
+#[test]
 fn a_child_cannot_use_inherited_objects() {
     run_program(GCC, "c++20", &[], "tests/cpp/fork.cpp");
 }
