@@ -40,12 +40,6 @@ impl Hold<'_> {
     fn ends(&self) -> Time {
         self.attempt.releases.unwrap_or(Time::MAX).min(self.limit_ends)
     }
-
-    /// Whether the hold lasted until its answer was recorded. Only then does that time give the
-    /// order of the grants.
-    fn was_seen(&self) -> bool {
-        self.attempt.held.first().is_some_and(|(_, is_held)| *is_held)
-    }
 }
 
 fn conflict(one: &Attempt, other: &Attempt) -> bool {
@@ -154,7 +148,7 @@ impl<'a> Checker<'a> {
         let mut granted_after = attempt.asked;
         let mut joined_from = attempt.answer.at;
         for earlier in &self.holds {
-            if conflict(attempt, earlier.attempt) && earlier.was_seen() {
+            if conflict(attempt, earlier.attempt) && earlier.attempt.was_seen() {
                 granted_after = granted_after.max(earlier.ends().min(attempt.answer.at));
             }
             if self.joins(attempt) && self.joins(earlier.attempt) && earlier.ends() > attempt.asked
@@ -194,8 +188,7 @@ impl<'a> Checker<'a> {
     fn cut_at(&self, attempt: &Attempt) -> Option<Time> {
         let may_share_grant = |other: &&Attempt| {
             let Some(cut) = other.cut else { return false };
-            let was_seen = attempt.held.first().is_some_and(|(_, is_held)| *is_held);
-            let is_later = cut < if was_seen { attempt.answer.at } else { attempt.asked };
+            let is_later = cut < if attempt.was_seen() { attempt.answer.at } else { attempt.asked };
             self.joins(attempt) && self.joins(other) && !is_later
         };
         let of_others = self.attempts.iter().filter(may_share_grant).filter_map(|other| other.cuts);
@@ -297,7 +290,7 @@ impl<'a> Checker<'a> {
             if tokens.iter().any(|token| ![0, own].contains(token)) {
                 self.faults.push(format!("the handle of step {number} gives another token"));
             }
-            if hold.attempt.step.writes && hold.was_seen() {
+            if hold.attempt.step.writes && hold.attempt.was_seen() {
                 if own <= highest {
                     self.faults.push(format!("the token of step {number} has not risen"));
                 }

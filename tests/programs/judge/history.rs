@@ -52,6 +52,14 @@ pub struct Attempt {
     pub loss_reports: usize,
 }
 
+impl Attempt {
+    /// Whether the hold lasted until its answer was recorded. Only then does that time give the
+    /// order of the grants.
+    pub fn was_seen(&self) -> bool {
+        self.held.first().is_some_and(|(_, is_held)| *is_held)
+    }
+}
+
 /// Returns the lines that belong to this program.
 pub fn lines_of<'a>(script: &Script, lines: &'a [String]) -> Vec<&'a str> {
     let prefix = format!("{}/", script.seed);
