@@ -74,22 +74,43 @@ class CallbacksTest < PortalockTest
     assert_one_clean_exit("raise NoMemoryError", "exit 3")
   end
 
+  def test_only_one_callback_exits_after_one_that_has_ended_its_thread
+    assert_one_clean_exit("Thread.exit", "exit 3", "exit 4")
+  end
+
+  def test_a_new_loss_can_exit_again_after_the_program_has_rescued_an_exit
+    child = ruby(<<~RUBY)
+      Portalock.logger = nil
+      client = Portalock::Client.new("memory://exit")
+      [3, 4, 5].each do |status|
+        lock = client.lock(status.to_s, hold_at_most: 0.1).on_lost { exit status }
+        lock.acquire
+        sleep
+      rescue SystemExit => e
+        print e.status
+      end
+    RUBY
+    assert_equal "345", Timeout.timeout(LONG) { child.read }
+  end
+
   private
 
-  def assert_one_clean_exit(first_ending, second_ending)
+  # Each ending is the last statement of one callback. The first runs only when all the others are queued.
+  def assert_one_clean_exit(first_ending, *later_endings)
     child = ruby(<<~RUBY)
       Thread.report_on_exception = false
       Portalock.logger = nil
       client = Portalock::Client.new("memory://exit")
-      first, second, third = %w[a b c].map { |name| client.lock(name, hold_at_most: 0.1) }
+      endings = #{later_endings.inspect}
+      first, *later, last = Array.new(endings.size + 2) { |number| client.lock(number.to_s, hold_at_most: 0.1) }
       told = Queue.new
       first.on_lost do
-        # The loss of the third lock shows that the callback of the second is queued.
-        [second, third].each { |lock| lock.acquire; sleep 0.01 until lock.loss }
+        # The loss of the last lock shows that the callbacks of the others are queued.
+        [*later, last].each { |lock| lock.acquire; sleep 0.01 until lock.loss }
         #{first_ending}
       end
-      second.on_lost { told << "told"; #{second_ending} }
-      at_exit { print told.pop; sleep 0.3; print " and cleaned up" }
+      later.zip(endings) { |lock, ending| lock.on_lost { told << true; eval(ending) } }
+      at_exit { later.each { told.pop }; sleep 0.3; print "told and cleaned up" }
       first.acquire
       sleep
     RUBY

@@ -204,14 +204,15 @@ module Portalock
     def initialize
       @queue = Thread::Queue.new
       @thread = nil
-      # The latest callback thread whose exception Ruby has raised in the main thread too.
+      # The callback thread whose exception Ruby has raised in the main thread too, if there is one since the last loss.
       @interrupter = nil
     end
 
     # Only one thread at a time may call this.
     def call(handler, loss)
-      # An interruption lies in the past only once its thread has ended.
-      @queue << [handler, loss, (@interrupter unless @interrupter&.alive?)]
+      # Ruby raises the exception in the main thread only when the callback's thread ends.
+      @interrupter = nil if @interrupter && !@interrupter.alive?
+      @queue << [handler, loss]
       resume
     end
 
@@ -238,8 +239,8 @@ module Portalock
     end
 
     def run
-      while (handler, loss, past_interrupter = @queue.pop)
-        interrupting_once(past_interrupter) { report(handler, loss) }
+      while (handler, loss = @queue.pop)
+        interrupting_once { report(handler, loss) }
         # Drop the reference. The callback probably refers to its lock, and would keep it alive until the next
         # loss.
         handler = nil
@@ -254,12 +255,12 @@ module Portalock
     end
 
     # A callback can interrupt the main thread with an exception, as +exit+ does. The callbacks that were queued behind
-    # it still run, but must not do the same, because that would cut the program's clean-up short.
-    def interrupting_once(past_interrupter)
+    # it still run. But until the next loss they must not do the same, which would cut the program's clean-up short.
+    def interrupting_once
       yield
     rescue Exception => e # rubocop:disable Lint/RescueException
       raise unless reaches_main_thread?(e)
-      return unless past_interrupter == @interrupter
+      return if @interrupter
 
       @interrupter = Thread.current
       raise
