@@ -834,6 +834,9 @@ public:
     ///   the limit. Each later release ends its newest hold, even if it is the late one after all.
     /// - While a late release is missing, one by a thread that has not locked could be that one. It reports
     ///   errc::lost, and the present hold may last until its limit.
+    /// - If several threads read, a release by a thread that has not locked can count for the wrong reader. If that
+    ///   reader then exceeds the limit, it gets the answers of the next hold, and its release can succeed. The callback
+    ///   of mutex::on_lost() still reports the loss.
     template <class Rep, class Period>
     [[PORTALOCK_ABI]] lock_options &hold_at_most(std::chrono::duration<Rep, Period> span) noexcept
     {

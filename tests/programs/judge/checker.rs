@@ -227,14 +227,33 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Whether a worker's unlock of another read may have counted for this one. The unlock of this
+    /// read can then succeed although it is late.
+    fn may_be_taken_for_handed_read(&self, hold: &Hold) -> bool {
+        let is_handed_beside_it = |other: &Hold| {
+            let Attempt { step, asked, .. } = other.attempt;
+            self.joins(other.attempt)
+                && step.thread != hold.attempt.step.thread
+                && step.end == End::Hand
+                && !step.has_handle
+                && *asked < hold.begins() + JOINABLE
+                && self.leaves_at(other.attempt) > hold.attempt.asked
+        };
+        self.joins(hold.attempt) && self.holds.iter().any(is_handed_beside_it)
+    }
+
     /// Whether an unlock may count for another hold: that of an earlier unlock that is late or
     /// missing.
     fn is_in_doubt(&self, attempt: &Attempt) -> bool {
         let is_late = |other: &&Hold| {
+            let has_succeeded = other.attempt.released.as_ref().is_some_and(|it| it.is_ok());
+            let overtime = other.limit_ends..self.leaves_at(other.attempt);
+            let is_late_unnoticed =
+                overtime.contains(&attempt.answer.at) && self.may_be_taken_for_handed_read(other);
             share_an_object(attempt, other.attempt)
                 && !other.attempt.step.has_handle
                 && other.begins() < attempt.answer.at
-                && !other.attempt.released.as_ref().is_some_and(|released| released.is_ok())
+                && (!has_succeeded || is_late_unnoticed)
         };
         self.limit_of(attempt).is_some()
             && !attempt.step.has_handle

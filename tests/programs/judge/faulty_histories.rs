@@ -70,6 +70,24 @@ fn only_a_late_unlock_by_another_thread_without_a_handle_may_end_a_newer_hold() 
 }
 
 #[test]
+fn an_unlock_may_fail_while_a_late_one_is_missing_even_if_that_one_succeeds_in_the_end() {
+    let handed = Step { thread: 1, end: End::Hand, ..Step::READ };
+    let count_faults = |second: Step, first_unlocks_at| {
+        let steps = vec![Step::READ, second, Step { thread: 2, ..handed }];
+        let script = Script { limit: Some(1_600), steps, ..Script::default() };
+        let events = works(0, 0, first_unlocks_at)
+            + &works(1, 500, 900)
+            + "2 1850 asks, 2 1870 answer ok, 2 1870 held true, \
+               2 1880 releases, 2 1880 released lost";
+        faults(Language::Cpp, &script, &events).len()
+    };
+    assert_eq!(count_faults(handed, 2_080), 0);
+    assert_eq!(count_faults(handed, 1_500), 1);
+    assert_eq!(count_faults(SECOND_READ, 2_080), 1);
+    assert_eq!(count_faults(Step { has_handle: true, ..handed }, 2_080), 1);
+}
+
+#[test]
 fn a_reader_that_is_refused_for_a_reader_is_a_fault() {
     let steps = vec![Step::READ, SECOND_READ];
     let script = Script { fails_when_locked: true, steps, ..Script::default() };
