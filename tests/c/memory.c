@@ -1,9 +1,21 @@
-/* memory:// URLs need no server. The broker belongs to one process, and a forked child cannot use it. */
+/* memory:// URLs need no server. A forked child cannot use a URL on which its parent has acquired or queried. */
 #include "check.h"
 #include <sys/wait.h>
 #include <unistd.h>
 
 static const char url[] = "memory://unit-test";
+static const char queried_url[] = "memory://queried";
+static const char unused_url[] = "memory://unused";
+
+static void take_lock_at(const char *own_url)
+{
+    pl_client *client = check_client(own_url);
+    pl_lock *lock = check_lock(client, "job");
+    ANSWERS(PL_OK, pl_lock_acquire(lock, 5000, &error));
+    ANSWERS(PL_OK, pl_lock_release_wait(lock, 5000, &error));
+    pl_lock_free(lock);
+    pl_client_free(client);
+}
 
 static void in_child(pl_lock *inherited)
 {
@@ -12,12 +24,9 @@ static void in_child(pl_lock *inherited)
     pl_lock_free(inherited);
     pl_client *client = NULL;
     ANSWERS(PL_FORKED, pl_client_new(url, NULL, &client, &error));
-    client = check_client("memory://child");
-    pl_lock *lock = check_lock(client, "job");
-    ANSWERS(PL_OK, pl_lock_acquire(lock, 5000, &error));
-    ANSWERS(PL_OK, pl_lock_release_wait(lock, 5000, &error));
-    pl_lock_free(lock);
-    pl_client_free(client);
+    ANSWERS(PL_FORKED, pl_client_new(queried_url, NULL, &client, &error));
+    take_lock_at("memory://child");
+    take_lock_at(unused_url);
 }
 
 int main(void)
@@ -26,6 +35,11 @@ int main(void)
     pl_lock *lock = check_lock(client, "job"), *second = check_lock(other, "job");
     ANSWERS(PL_OK, pl_lock_acquire(lock, 5000, &error));
     ANSWERS(PL_LOCKED, pl_lock_try_acquire(second, &error));
+    pl_client *queried = check_client(queried_url);
+    ANSWERS(PL_OK, pl_client_ping(queried, 5000, NULL, &error));
+    pl_client_free(queried);
+    pl_client *unused = check_client(unused_url);
+    pl_lock *never_acquired = check_lock(unused, "job");
 
     pid_t child = fork();
     CHECK(child >= 0);
@@ -46,5 +60,7 @@ int main(void)
     pl_lock_free(second);
     pl_client_free(client);
     pl_client_free(other);
+    pl_lock_free(never_acquired);
+    pl_client_free(unused);
     return 0;
 }

@@ -1,6 +1,6 @@
-//! The names of the memory servers in this process and in the processes that it was forked from.
-//! The list only grows, and is read without a mutex: another thread of the parent may have held the
-//! mutex during the fork.
+//! The names of the memory servers that have been used in this process, or in the processes that it
+//! was forked from. The list only grows, and is read without a mutex: another thread of the parent
+//! may have held the mutex during the fork.
 
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, Ordering};
@@ -15,7 +15,7 @@ struct KnownServer {
 
 static LAST: AtomicPtr<KnownServer> = AtomicPtr::new(ptr::null_mut());
 
-/// Records that this process has a memory server with this name.
+/// Records that this process has used a memory server with this name.
 pub(super) fn add(name: &str) {
     let name = name.to_owned();
     let generation = Generation::now();
@@ -31,7 +31,7 @@ pub(super) fn add(name: &str) {
     }
 }
 
-/// Whether a parent of this process had a server with this name when it forked.
+/// Whether a parent of this process had used a server with this name before it forked.
 pub(super) fn is_of_a_parent(name: &str) -> bool {
     let mut next: *const KnownServer = LAST.load(Ordering::Acquire);
     // SAFETY: entries are never removed or changed.

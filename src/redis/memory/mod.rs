@@ -41,6 +41,8 @@ static SERVERS: PerProcess<Mutex<HashMap<String, Arc<Memory>>>> = PerProcess::ne
 pub(crate) struct Memory {
     name: String,
     state: Arc<Mutex<State>>,
+    /// Whether a client has connected, which it does for its first acquire or query.
+    is_used: AtomicBool,
 }
 
 /// The client's end of a connection. Dropping it ends the connection.
@@ -53,7 +55,7 @@ struct MemorySession {
 
 impl Memory {
     /// Returns the server with this name, and creates it if there is none. Fails if a parent of
-    /// this process has a server with this name: the lock would not exclude the parent.
+    /// this process has used a server with this name: the lock would not exclude the parent.
     pub(crate) fn named(name: &str) -> Result<Arc<Self>> {
         if known::is_of_a_parent(name) {
             let text = format!(
@@ -63,13 +65,18 @@ impl Memory {
         }
         let (servers, _) = SERVERS.get_or_make(|| Ok(Mutex::default()))?;
         let new = || {
-            known::add(name);
-            Arc::new(Self { name: name.to_owned(), state: Arc::default() })
+            Arc::new(Self { name: name.to_owned(), state: Arc::default(), is_used: false.into() })
         };
         Ok(lock(servers).entry(name.to_owned()).or_insert_with(new).clone())
     }
 
     fn enter(&self) -> io::Result<(MemorySession, OwnSocket)> {
+        // The flag is set last, so that no thread connects before the name is recorded. Two
+        // threads may therefore both record it, which does no harm.
+        if !self.is_used.load(Ordering::Acquire) {
+            known::add(&self.name);
+            self.is_used.store(true, Ordering::Release);
+        }
         let (near, far) = OwnSocket::pair()?;
         far.set_nonblocking(true)?;
         let behind = Arc::default();
