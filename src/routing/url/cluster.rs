@@ -22,7 +22,9 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     }
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     if !matches!(path, "" | "0") {
-        return Err(invalid("the URL has a database or path; a cluster has database 0 only"));
+        return Err(invalid(
+            "the URL has a database or path; in a cluster, portalock supports only database 0",
+        ));
     }
     let (login, hosts) = server::split_login(authority);
     let node = |host: &str| match host {

@@ -340,7 +340,7 @@ mod tests {
             ("redis://a?master_name=m&hunter2=1", "unknown parameter"),
             ("redis://a?master_name=m&username=hunter2", "username and no password"),
             ("redis://hunter2@a?master_name=m", "sentinel_user and no sentinel_password"),
-            ("redis://a/1?addr=b:1", "database 0 only"),
+            ("redis://a/1?addr=b:1", "supports only database 0"),
             ("redis://a?addr=b:1#hunter2", "fragment"),
         ] {
             refuses(url, Status::Invalid, part);

@@ -181,7 +181,9 @@ impl Parameters {
         let db =
             db.parse::<u32>().map_err(|_| invalid("db in the URL is not a database number"))?;
         if kind == Kind::Cluster && db != 0 {
-            return Err(invalid("the URL has the parameter db; a cluster has database 0 only"));
+            return Err(invalid(
+                "the URL has the parameter db; in a cluster, portalock supports only database 0",
+            ));
         }
         login.db = db.into();
         Ok(())
@@ -250,7 +252,7 @@ mod tests {
             ("redis://me:1?rest=b@h", "not shown"),
             ("redis://:a@h?password=hunter2", "password is set twice"),
             ("redis://h?db=1&db=2", "db is set twice"),
-            ("redis-cluster://h?db=1", "database 0"),
+            ("redis-cluster://h?db=1", "supports only database 0"),
             ("redis://h?db=hunter2", "db"),
             ("redis://h?socket_timeout=-1", "socket_timeout"),
             ("redis://h?reservation_time=1e9", "reservation_time"),

@@ -1,15 +1,14 @@
 //! Reads the URL of one server.
 
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 
-use percent_encoding::percent_decode_str;
 use redis::{ConnectionAddr, IntoConnectionInfo};
 use url::Url;
 
 use super::error::{invalid, unknown};
 use super::scheme::unknown_scheme;
 use crate::base::error::Result;
-use crate::redis::memory::Memory;
 use crate::redis::resp::Login;
 use crate::redis::server::{Access, ClusterNode, RespVersion, Server};
 use crate::redis::transport::{Location, StreamOptions};
@@ -17,6 +16,9 @@ use crate::redis::transport::{Location, StreamOptions};
 /// Reads the URL of one server. The parameters for TLS are already removed.
 pub(super) fn parse(url: &str, options: &StreamOptions) -> Result<Server> {
     let info = url.into_connection_info().map_err(|error| {
+        if has_bare_ipv6_address(url) {
+            return invalid("an IPv6 address in a URL needs brackets, as in redis://[::1]:6379");
+        }
         // If the text is no URL at all, the redis crate does not say why.
         let why = Url::parse(url).err().map_or_else(|| describe(&error), |why| why.to_string());
         invalid(format!("the URL is not valid: {why}"))
@@ -86,26 +88,12 @@ pub(super) fn split_login(authority: &str) -> (&str, &str) {
     authority.split_at(authority.rfind('@').map_or(0, |at| at + 1))
 }
 
-/// Reads `memory://name`, which has no other parts.
-pub(super) fn memory(url: &str) -> Result<Server> {
-    let url = Url::parse(url).map_err(|_| invalid("the URL is not valid"))?;
-    let beside = [
-        ("user", !url.username().is_empty()),
-        ("password", url.password().is_some()),
-        ("port", url.port().is_some()),
-        ("database or path", !matches!(url.path(), "" | "/")),
-        ("query", url.query().is_some()),
-        ("fragment", url.fragment().is_some()),
-    ];
-    if let Some((what, _)) = beside.iter().find(|(_, given)| *given) {
-        return Err(invalid(format!("a memory:// URL has only a name, and no {what}")));
-    }
-    let name = percent_decode_str(url.host_str().unwrap_or_default()).decode_utf8();
-    let name = name.map_err(|_| invalid("the name in the URL is not valid UTF-8"))?;
-    if name.is_empty() {
-        return Err(invalid("the URL has no name; expected memory://name"));
-    }
-    Ok(Server::named(Location::Local(Memory::named(&name)?), Access::default()))
+/// Whether the host is an IPv6 address without brackets, with or without a port after it.
+fn has_bare_ipv6_address(url: &str) -> bool {
+    let Some((_, rest)) = url.split_once("://") else { return false };
+    let (_, address) = split_login(rest.split(['/', '?']).next().unwrap_or_default());
+    let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
+    is_ipv6(address) || address.rsplit_once(':').is_some_and(|(host, _)| is_ipv6(host))
 }
 
 /// The message of the redis crate without its detail, which can contain the URL.

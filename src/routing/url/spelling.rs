@@ -3,6 +3,7 @@
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::error::invalid;
+use super::memory;
 use super::server::split_login;
 use crate::base::error::{Error, Result};
 use crate::base::options::check_length;
@@ -12,13 +13,30 @@ use crate::base::options::check_length;
 const NOT_IN_PARAMETER: &AsciiSet = &CONTROLS.add(b' ').add(b'&').add(b'#').add(b'?').add(b'@');
 
 /// Removes white space and quotes around a URL, writes its scheme in lower case, and escapes its
-/// password. The login of a unix socket becomes parameters.
+/// password, or the name of a `memory://` URL. The login of a unix socket becomes parameters.
 ///
 /// # Errors
-/// `Invalid`: the text is longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES), is ambiguous, or
-/// is a connection string.
+/// `Invalid`: the text is longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES), is ambiguous, is
+/// a connection string, or ends with a comment.
 pub fn normalize_url(text: &str) -> Result<String> {
     check_length("the URL", text)?;
+    let url = plain_form(text);
+    // In the plain form, a `#` that belongs to a password or a name is escaped. If there is no
+    // plain form, a comment is the likely reason, because it may contain any character.
+    if has_comment(url.as_deref().unwrap_or(text)) {
+        return Err(invalid(
+            "the URL is followed by a comment (# …); remove the comment, \
+             or write # as %23 if it is part of the URL",
+        ));
+    }
+    url
+}
+
+fn has_comment(text: &str) -> bool {
+    text.contains(" #") || text.contains("\t#") || text.contains("\n#")
+}
+
+fn plain_form(text: &str) -> Result<String> {
     let url = unquoted(text)?;
     if !url.starts_with("memory:") && is_connection_string(url) {
         return Err(invalid(
@@ -28,10 +46,13 @@ pub fn normalize_url(text: &str) -> Result<String> {
     }
     let Some((scheme, rest)) = url.split_once(':') else { return Ok(url.to_owned()) };
     let scheme = scheme.to_ascii_lowercase();
-    let has_host = !scheme.ends_with("+unix") && !matches!(&*scheme, "unix" | "memory");
+    if scheme == "memory" {
+        return Ok(format!("memory:{}", memory::escape_name(rest)));
+    }
+    let has_host = !scheme.ends_with("+unix") && scheme != "unix";
     Ok(match rest.strip_prefix("//") {
         Some(rest) if has_host => format!("{scheme}://{}", escape_password(rest)?),
-        Some(rest) if scheme != "memory" => format!("{scheme}://{}", login_as_parameters(rest)?),
+        Some(rest) => format!("{scheme}://{}", login_as_parameters(rest)?),
         None if has_host && has_port(authority(url)) && !url.contains('@') => {
             format!("redis://{url}")
         }
@@ -178,6 +199,22 @@ mod tests {
     }
 
     #[test]
+    fn a_comment_after_a_url_is_named() {
+        for url in [
+            "redis://:hunter2@h:7  # production",
+            "redis://h:7/0?password=hunter2\t#production",
+            "redis://h:7 # ask me@hunter2",
+            "\"redis://:hunter2@h:7\" # production",
+            "h:7 # production",
+            "unix:///s # production",
+        ] {
+            refuses(url, Status::Invalid, "comment");
+        }
+        reads(("redis://:a #b@h", "h:6379"), (None, Some("a #b"), 0));
+        reads(("unix://:a #b@/s", "/s"), (None, Some("a #b"), 0));
+    }
+
+    #[test]
     fn a_huge_url_is_refused() {
         let longest = format!("redis://:{}@h", "p".repeat(crate::MAX_TEXT_BYTES - 11));
         assert_eq!(normalize_url(&longest).unwrap(), longest);
@@ -212,7 +249,6 @@ mod tests {
             ("redis-sentinel://a,pwd=hunter2/m", "host"),
             ("redis://h&password=hunter2", "host"),
             ("redis://h:7/0,password=a@hunter2", "%40"),
-            ("redis://h:7 # ask me@hunter2", "%40"),
             ("redis://h:7&password=a@hunter2", "connection string"),
             ("redis://h;hunter2", "host"),
             ("redis://me%3Ahunter2%40h", "host"),

@@ -40,6 +40,25 @@ fn only_urls_of_the_same_name_share_locks() {
 }
 
 #[test]
+fn each_test_name_is_a_server_of_its_own() {
+    let urls = [
+        "TestOrders",
+        "TestOrders/busy",
+        "TestOrders/lost#01",
+        "TestOrders/lost#02",
+        "Shop::OrderTest",
+        "test_0001_charges once",
+        "./spec/order_spec.rb[1:2]",
+    ]
+    .map(|name| format!("memory://{name}"));
+    let holders = urls.each_ref().map(|url| lone_lock(url, "job"));
+    for (url, holder) in urls.iter().zip(&holders) {
+        holder.try_acquire().unwrap();
+        assert_eq!(status(lone_lock(url, "job").try_acquire()), Status::Locked, "{url}");
+    }
+}
+
+#[test]
 fn waiters_are_served_in_order() {
     come_in_order("memory://order", &lone_locks("memory://order", "queue", 5));
 }
