@@ -1,5 +1,10 @@
 //! `portalock run` with a server that speaks TLS.
 
+use std::fs::{read_to_string, write};
+use std::path::Path;
+
+use rcgen::{BasicConstraints, IsCa};
+
 use crate::process::{Ended, Program};
 use crate::support::tls::{Authority, Secure};
 
@@ -20,8 +25,7 @@ fn tls_can_be_set_up_by_options() {
     let trusted = ["--tls-ca", &ca, "--tls-server-name", "locks.example"];
     let shown = ["--tls-cert", &certificate, "--tls-key", &key];
     let both = format!("{key}.both");
-    std::fs::write(&both, [&key, &certificate].map(|file| std::fs::read(file).unwrap()).concat())
-        .unwrap();
+    write(&both, [&key, &certificate].map(|file| std::fs::read(file).unwrap()).concat()).unwrap();
     for words in [
         [&trusted[..], &["--tls-cert", &both]].concat(),
         [&trusted[..], &shown].concat(),
@@ -41,5 +45,62 @@ fn tls_can_be_set_up_by_options() {
         let ended = run(&secure, &words);
         assert_eq!((ended.code(), ended.out.as_str()), (code, ""), "{words:?}: {ended:?}");
         assert!(ended.err.contains(says), "{words:?}: {ended:?}");
+    }
+}
+
+/// Runs with the system's CAs, which only this variable overrides.
+fn run_with_variable(secure: &Secure, variable: &str, path: &Path) -> Ended {
+    let mut program = Program::new(env!("CARGO_BIN_EXE_portalock"));
+    program.command().env_remove("SSL_CERT_FILE").env_remove("SSL_CERT_DIR").env(variable, path);
+    program.args(&["run", "--url", &secure.url(), "job", "true"]).run()
+}
+
+#[test]
+fn a_byte_order_mark_hides_no_certificate_in_ssl_cert_file() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let secure = Secure::start(&authority, "no");
+    let own = read_to_string(authority.ca()).unwrap();
+    let other = read_to_string(Authority::new().ca()).unwrap();
+    let file = authority.file("bundle.pem");
+    for text in
+        [format!("\u{feff}{own}"), format!("\u{feff}{own}{other}"), format!("{other}\u{feff}{own}")]
+    {
+        write(&file, text).unwrap();
+        let ended = run_with_variable(&secure, "SSL_CERT_FILE", &file);
+        assert_eq!(ended.code(), 0, "{ended:?}");
+    }
+}
+
+/// OpenSSL accepts this, so the message has to say that the variable does not help.
+#[test]
+fn a_server_that_shows_a_ca_certificate_from_ssl_cert_file_is_refused_with_advice() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let own = authority.certify("127.0.0.1", |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    });
+    let ended =
+        run_with_variable(&Secure::showing(&authority, &own, "no"), "SSL_CERT_FILE", &own.0);
+    assert_eq!(ended.code(), 69, "{ended:?}");
+    assert!(ended.err.contains("SSL_CERT_FILE") && ended.err.contains("tls_ca_file"), "{ended:?}");
+}
+
+#[test]
+fn a_variable_that_leads_to_no_ca_is_named() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let secure = Secure::start(&authority, "no");
+    let trusted = authority.file("trusted.pem");
+    let text = read_to_string(authority.ca()).unwrap();
+    write(&trusted, text.replace(" CERTIFICATE", " TRUSTED CERTIFICATE")).unwrap();
+    for (variable, path, cause) in [
+        ("SSL_CERT_FILE", trusted, "TRUSTED CERTIFICATE"),
+        ("SSL_CERT_FILE", authority.file("missing"), "no CA certificates"),
+        ("SSL_CERT_DIR", authority.file("missing"), "no CA certificates"),
+    ] {
+        let ended = run_with_variable(&secure, variable, &path);
+        assert_eq!(ended.code(), 69, "{ended:?}");
+        assert!(ended.err.contains(variable) && ended.err.contains(cause), "{ended:?}");
     }
 }

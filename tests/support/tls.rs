@@ -73,12 +73,23 @@ impl Authority {
         name: &str,
         change: impl Fn(&mut CertificateParams),
     ) -> (PathBuf, PathBuf) {
-        self.issue(&self.issuer, name, change)
+        self.certify_key(&KeyPair::generate().unwrap(), name, change)
+    }
+
+    /// Like [`certify`](Self::certify), for an existing key.
+    pub fn certify_key(
+        &self,
+        key: &KeyPair,
+        name: &str,
+        change: impl Fn(&mut CertificateParams),
+    ) -> (PathBuf, PathBuf) {
+        self.issue(&self.issuer, key, name, change)
     }
 
     fn issue(
         &self,
         issuer: &Issuer<'static, KeyPair>,
+        key: &KeyPair,
         name: &str,
         change: impl Fn(&mut CertificateParams),
     ) -> (PathBuf, PathBuf) {
@@ -89,8 +100,7 @@ impl Authority {
             None => params.not_after,
         };
         change(&mut params);
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, issuer).unwrap();
+        let certificate = params.signed_by(key, issuer).unwrap();
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         let file = |ending| self.file(&format!("{name}-{number}.{ending}"));
         let files = (file("pem"), file("key"));
@@ -108,7 +118,7 @@ impl Authority {
             (self.certify(other, |_| {}), format!("is not valid for {:?}", self.host)),
             (self.certify(self.host, past), "has expired".to_owned()),
             (
-                self.issue(&Self::new().issuer, self.host, |_| {}),
+                self.issue(&Self::new().issuer, &KeyPair::generate().unwrap(), self.host, |_| {}),
                 "is not signed by a trusted CA".to_owned(),
             ),
         ]

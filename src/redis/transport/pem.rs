@@ -20,6 +20,8 @@ use crate::base::pem_source::PemSource;
 const MAX_BYTES: usize = 16 << 20;
 /// The object identifier of the curve P-521, in DER.
 const P521: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
+/// What messages call a certificate.
+const CERTIFICATE: &str = "certificate";
 
 /// The client's certificates with their key.
 pub(super) fn identity(certificate: &PemSource, key: &PemSource) -> Result<CertifiedKey> {
@@ -71,14 +73,15 @@ pub(super) fn authorities(source: &PemSource) -> Result<Vec<CertificateDer<'stat
 /// The certificates of all files in a directory.
 pub(super) fn directory(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let mut found = Vec::new();
-    for text in
-        files_in(path).filter_map(|file| text_of("certificate", &PemSource::File(file)).ok())
+    let mut flaw = None;
+    for text in files_in(path).filter_map(|file| text_of(CERTIFICATE, &PemSource::File(file)).ok())
     {
         found.extend(CertificateDer::pem_slice_iter(text.as_bytes()).map_while(|item| item.ok()));
+        flaw = flaw.or_else(|| trusted_format(&text));
     }
     if found.is_empty() {
         let source = PemSource::file(path);
-        Err(unreadable("directory of certificates", &source, &NO_SECTION))
+        Err(unreadable("directory of certificates", &source, &flaw.unwrap_or(NO_SECTION)))
     } else {
         Ok(found)
     }
@@ -95,37 +98,47 @@ pub(super) fn files_in(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 pub(super) fn certificates(source: &PemSource) -> Result<Vec<CertificateDer<'static>>> {
-    items("certificate", source)
+    items(CERTIFICATE, source)
 }
 
 /// The certificates of a text after its repair. `None` for a file, or if the repair fails.
 fn repaired_certificates(source: &PemSource) -> Option<Vec<CertificateDer<'static>>> {
     let PemSource::Text { .. } = source else { return None };
-    let text = text_of("certificate", source).ok()?;
-    parse(&repair(&text).ok()?).ok()
+    let text = text_of(CERTIFICATE, source).ok()?;
+    parse(CERTIFICATE, &repair(&text).ok()?).ok()
 }
 
 /// Reads all items of one kind. Fails if there is none. A text that cannot be read as it stands is
 /// repaired. A file is not, so that it means the same to other programs that read it.
 fn items<T: PemObject>(what: &str, source: &PemSource) -> Result<Vec<T>> {
     let text = text_of(what, source)?;
-    let mut found = parse(&text);
+    let mut found = parse(what, &text);
     if found.is_err() && matches!(source, PemSource::Text { .. }) {
-        found = repair(&text).and_then(|repaired| parse(&repaired));
+        found = repair(&text).and_then(|repaired| parse(what, &repaired));
     }
     found.map_err(|flaw| unreadable(what, source, &flaw))
 }
 
-fn parse<T: PemObject>(text: &str) -> std::result::Result<Vec<T>, Flaw> {
+fn parse<T: PemObject>(what: &str, text: &str) -> std::result::Result<Vec<T>, Flaw> {
     match T::pem_slice_iter(text.as_bytes()).collect::<std::result::Result<Vec<_>, _>>() {
         Ok(found) if !found.is_empty() => Ok(found),
         _ if text.contains("ENCRYPTED") => {
             Err("it has a passphrase; openssl pkey -in FILE -out NEW removes it")
         }
+        Ok(_) if what == CERTIFICATE => Err(trusted_format(text).unwrap_or(NO_SECTION)),
         Ok(_) => Err(NO_SECTION),
         Err(pem::Error::MissingSectionEnd { .. }) => Err("it is not valid PEM: its end is missing"),
         Err(_) => Err(NOT_PEM),
     }
+}
+
+/// The flaw of a text with a certificate in OpenSSL's own format. Such a certificate is not read,
+/// because its trust settings may forbid its use for servers, and rustls would ignore them.
+fn trusted_format(text: &str) -> Option<Flaw> {
+    text.contains("-----BEGIN TRUSTED CERTIFICATE").then_some(
+        "OpenSSL's TRUSTED CERTIFICATE format is not supported; \
+         convert each certificate with openssl x509 -in FILE -out NEW",
+    )
 }
 
 /// Reads a source, and removes stray bytes and white space that would make the PEM reader skip a

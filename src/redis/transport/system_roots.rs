@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use rustls::pki_types::CertificateDer;
 
 use super::pem;
+use crate::base::error::Result;
 use crate::base::pem_source::PemSource;
 
 /// Part of every macOS. It lacks what an administrator has added to the keychain.
@@ -20,7 +21,15 @@ pub(super) fn load() -> Vec<CertificateDer<'static>> {
     // frameworks, even if it is never called.
     #[cfg(not(all(target_os = "macos", portalock_prebuilt)))]
     if is_native_store_safe() {
-        return rustls_native_certs::load_native_certs().certs;
+        let mut found = rustls_native_certs::load_native_certs().certs;
+        // That crate skips a certificate that follows a byte-order mark. OpenSSL reads it, and so
+        // does the reader for `tls_ca_file`.
+        for certificate in reread_cert_file().into_iter().flatten().flatten() {
+            if !found.contains(&certificate) {
+                found.push(certificate);
+            }
+        }
+        return found;
     }
     // `SSL_CERT_DIR` and `SSL_CERT_FILE` mean the same here as in `rustls_native_certs`.
     let directories = env::var_os("SSL_CERT_DIR").unwrap_or_default();
@@ -30,6 +39,32 @@ pub(super) fn load() -> Vec<CertificateDer<'static>> {
     let file = env::var_os("SSL_CERT_FILE").map(PathBuf::from).or(bundle);
     let in_file = file.map(|path| pem::certificates(&PemSource::File(path)));
     directories.iter().map(|path| pem::directory(path)).chain(in_file).flatten().flatten().collect()
+}
+
+/// The message for a system without usable CA certificates. It names the environment variables
+/// that have replaced the system's own certificates, if there are any.
+pub(super) fn why_none() -> String {
+    if let Some(Err(error)) = reread_cert_file() {
+        return format!("SSL_CERT_FILE is set, but {}", error.message());
+    }
+    let variables: Vec<_> = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
+        .into_iter()
+        .filter(|name| env::var_os(name).is_some())
+        .collect();
+    if variables.is_empty() {
+        return "the system has no CA certificates; set tls_ca_file to a file that has some".into();
+    }
+    format!(
+        "no CA certificates were found in {}; correct the path, or set tls_ca_file",
+        variables.join(" or ")
+    )
+}
+
+/// Reads the certificates in `SSL_CERT_FILE`. `None` unless the variable names a regular file,
+/// because a pipe cannot be read a second time.
+fn reread_cert_file() -> Option<Result<Vec<CertificateDer<'static>>>> {
+    let path = PathBuf::from(env::var_os("SSL_CERT_FILE")?);
+    path.is_file().then(|| pem::certificates(&PemSource::File(path)))
 }
 
 /// Whether the keychain can be used without a crash: the process has called `exec` since its fork.

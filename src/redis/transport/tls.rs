@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
-use super::basic_constraints::denies_being_ca;
+use super::basic_constraints::is_end_entity;
 use super::pem::{self, authorities, directory, unreadable};
 use super::system_roots;
 pub(crate) use super::tls_fault::tls_error_text;
@@ -143,8 +143,7 @@ fn roots(ca: Option<&PemSource>) -> Result<(RootCertStore, Vec<CertificateDer<'s
         // Some systems have certificates that cannot be parsed. They are left out.
         roots.add_parsable_certificates(system_roots::load());
         if roots.is_empty() {
-            let text = "the system has no CA certificates; set tls_ca_file to a file that has some";
-            let none = || Error::new(Status::Tls, text);
+            let none = || Error::new(Status::Tls, system_roots::why_none());
             return Err(descriptors::lacking_now().unwrap_or_else(none));
         }
         return Ok((roots, Vec::new()));
@@ -156,9 +155,9 @@ fn roots(ca: Option<&PemSource>) -> Result<(RootCertStore, Vec<CertificateDer<'s
     for certificate in &found {
         let anchor = webpki::anchor_from_trusted_cert(certificate)
             .map_err(|_| unreadable("certificate", source, &"it has an invalid certificate"))?;
-        // webpki would take a certificate with `CA:FALSE` for a CA too, and one server's key could
-        // then vouch for any other host.
-        if !denies_being_ca(certificate) {
+        // webpki would take an end-entity certificate for a CA too, and one server's key could then
+        // vouch for any other host.
+        if !is_end_entity(certificate) {
             roots.roots.push(anchor.to_owned());
         }
     }

@@ -98,7 +98,7 @@ fn flaw(fault: &CertificateError) -> String {
         // The verifier has no variants for these errors. Only their names tell them apart.
         Other(other) => match other.0.to_string().as_str() {
             "CaUsedAsEndEntity" => {
-                "belongs to a CA (CA:TRUE); put that very certificate in tls_ca_file, or give the server its own certificate (CA:FALSE), signed by that CA"
+                "belongs to a CA (CA:TRUE); put that very certificate in tls_ca_file (SSL_CERT_FILE is not enough), or give the server its own certificate (CA:FALSE), signed by that CA"
             }
             "UnsupportedCertVersion" => "is X.509 version 1; issue a version 3 certificate",
             "EndEntityUsedAsCa" => {

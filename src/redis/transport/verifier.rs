@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-use super::basic_constraints::denies_being_ca;
+use super::basic_constraints::is_end_entity;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
@@ -50,7 +50,7 @@ impl Verifier {
         verify_server_name(certificate, name)
     }
 
-    /// Whether a listed certificate with `CA:FALSE` has the same key, and is valid for this server.
+    /// Whether a listed end-entity certificate has the same key, and is valid for this server.
     /// That trusts nobody new: the key's owner could show the listed certificate itself.
     fn lists_key_of(
         &self,
@@ -64,7 +64,7 @@ impl Verifier {
         };
         self.listed
             .iter()
-            .any(|one| ParsedCertificate::try_from(one).is_ok_and(fits) && denies_being_ca(one))
+            .any(|one| ParsedCertificate::try_from(one).is_ok_and(fits) && is_end_entity(one))
     }
 }
 

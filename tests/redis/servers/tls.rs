@@ -58,6 +58,12 @@ fn refusal(client: &Client) -> String {
     acquire.to_string()
 }
 
+/// Runs a shell script in the authority's folder. Returns its output.
+fn run_openssl(authority: &Authority, script: &str) -> String {
+    let mut shell = Command::new("sh");
+    succeed("openssl", shell.args(["-c", script]).current_dir(authority.file("")), LONG)
+}
+
 /// Makes a self-signed certificate of X.509 version 1, which rcgen cannot. Returns its file and
 /// that of its key. They replace those of the previous call.
 fn of_version_1(authority: &Authority, curve: &str) -> (PathBuf, PathBuf) {
@@ -68,9 +74,7 @@ fn of_version_1(authority: &Authority, curve: &str) -> (PathBuf, PathBuf) {
          -newkey ec -pkeyopt ec_paramgen_curve:{curve}"
     );
     let script = format!("{request} -x509v1 || {request}; openssl x509 -in own.pem -text");
-    let mut shell = Command::new("sh");
-    let text =
-        succeed("openssl", shell.args(["-c", &script]).current_dir(authority.file("")), LONG);
+    let text = run_openssl(authority, &script);
     assert!(text.contains("Version: 1 "), "{text}");
     (authority.file("own.pem"), authority.file("own.key"))
 }
@@ -461,6 +465,59 @@ fn a_listed_certificate_vouches_for_others_unless_it_says_that_it_is_no_ca() {
         } else {
             assert!(refusal(&client).contains("not a CA certificate"));
         }
+    }
+}
+
+/// Home-made CAs often lack basic constraints too, and have to go on working.
+#[test]
+fn a_listed_certificate_without_basic_constraints_vouches_for_others_only_if_it_may_be_a_ca() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let request = "openssl req -x509 -config /dev/null -nodes -newkey ec \
+                   -pkeyopt ec_paramgen_curve:P-256";
+    let by_root = "-CA root.pem -CAkey root.key";
+    let name = "-addext subjectAltName=DNS:a.example";
+    for (options, version, vouches) in [
+        (format!("{by_root} {name}"), 3, false),
+        (format!("{by_root} -addext keyUsage=critical,digitalSignature,cRLSign"), 3, false),
+        (format!("{by_root} -addext keyUsage=critical,digitalSignature,keyCertSign"), 3, true),
+        (format!("{by_root} -addext basicConstraints=CA:TRUE"), 3, true),
+        (format!("{by_root} $version_1"), 1, true),
+        (name.to_owned(), 3, true),
+    ] {
+        let script = format!(
+            "set -e
+             version_1=$(openssl req -help 2>&1 | grep -o -e -x509v1 || true)
+             {request} -subj /CN=root -keyout root.key -out root.pem
+             {request} -subj /CN=listed -keyout listed.key -out listed.pem {options}
+             {request} -subj /CN=shown -keyout shown.key -out shown.pem \
+                 -CA listed.pem -CAkey listed.key -addext subjectAltName=IP:127.0.0.1
+             openssl x509 -in listed.pem -text"
+        );
+        let text = run_openssl(&authority, &script);
+        assert!(text.contains(&format!("Version: {version} ")), "{text}");
+        let shown = (authority.file("shown.pem"), authority.file("shown.key"));
+        let secure = Secure::showing(&authority, &shown, "no");
+        let client = secure.client(|options| _ = options.tls_ca_file(authority.file("listed.pem")));
+        let outcome = client.ping(LONG).map(drop).map_err(|error| error.status());
+        assert_eq!(outcome, if vouches { Ok(()) } else { Err(Status::Tls) }, "{options}");
+    }
+}
+
+/// The certificate is like the one from the manual's recipe: it has no basic constraints.
+#[test]
+fn a_listed_certificate_without_basic_constraints_vouches_for_itself_and_its_renewal() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let key = rcgen::KeyPair::generate().unwrap();
+    let [listed, renewed] = [4000, 4001].map(|year| {
+        authority.certify_key(&key, "127.0.0.1", |params| {
+            params.not_after = date_time_ymd(year, 1, 1);
+        })
+    });
+    for shown in [&listed, &renewed] {
+        let secure = Secure::showing(&authority, shown, "no");
+        secure.client(|options| _ = options.tls_ca_file(&listed.0)).ping(LONG).unwrap();
     }
 }
 

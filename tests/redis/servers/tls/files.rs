@@ -5,7 +5,7 @@ use std::path::Path;
 
 use portalock::{Client, ClientOptions, Result, Status};
 
-use super::of_version_1;
+use super::{of_version_1, run_openssl};
 use crate::support::tls::{Authority, Secure};
 use crate::{LONG, failure, status};
 
@@ -52,6 +52,36 @@ fn a_certificate_of_version_1_works_and_p521_is_named() {
     let client = client(&secure, &authority.ca(), &certificate, &key).unwrap();
     secure.server.run::<()>(&["CONFIG", "SET", "tls-ca-cert-file", certificate.to_str().unwrap()]);
     client.ping(LONG).unwrap();
+}
+
+#[test]
+fn a_trusted_certificate_section_is_named_with_a_command_that_converts_it() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let secure = Secure::start(&authority, "no");
+    let (certificate, key) = authority.certify("client", |_| {});
+    run_openssl(
+        &authority,
+        "mkdir trusted && openssl x509 -in ca.pem -addtrust serverAuth -trustout -out trusted/ca.pem",
+    );
+    let file = authority.file("trusted/ca.pem");
+    let mut with_text = ClientOptions::new();
+    with_text.tls_ca_pem(read_to_string(&file).unwrap());
+    for outcome in [
+        client(&secure, &file, &certificate, &key),
+        client(&secure, &authority.file("trusted"), &certificate, &key),
+        client(&secure, &authority.ca(), &file, &key),
+        Client::new(&secure.url(), with_text),
+    ] {
+        let error = failure(outcome);
+        assert_eq!(error.status(), Status::Invalid, "{error}");
+        assert!(error.message().contains("TRUSTED CERTIFICATE"), "{error}");
+    }
+    let as_key = failure(client(&secure, &authority.ca(), &certificate, &file));
+    assert!(!as_key.message().contains("TRUSTED"), "{as_key}");
+
+    run_openssl(&authority, "openssl x509 -in trusted/ca.pem -out plain.pem");
+    client(&secure, &authority.file("plain.pem"), &certificate, &key).unwrap().ping(LONG).unwrap();
 }
 
 #[test]
