@@ -79,3 +79,20 @@ func TestOnlyACampaignAfterALostTermWaitsForALatePassword(t *testing.T) {
 		t.Fatal(terms, err)
 	}
 }
+
+// A program that renews its token on ErrAuth has to get that error, however many goroutines share the Mutex.
+func TestAGoroutineThatHasWaitedForItsTurnGetsErrAuthAtOnce(t *testing.T) {
+	client := startWithUsers(t).client(t, WithPoolSize(0), WithConnectTimeout(time.Hour))
+	mutex := named(t, client, "ledger")
+	must(t, mutex.Lock(background))
+	ctx, stop := context.WithTimeout(background, 20*time.Second)
+	defer stop()
+	next := make(chan error)
+	go func() { next <- mutex.Lock(ctx) }()
+	eventually(t, "the next goroutine waits", func() bool { stats, _ := client.Stats(); return stats.Waiting == 1 })
+	must(t, client.SetCredentials("ann", "expired"))
+	must(t, mutex.Unlock())
+	if err := <-next; !errors.Is(err, ErrAuth) || ctx.Err() != nil {
+		t.Fatal(err)
+	}
+}

@@ -4,6 +4,8 @@
  */
 #include "check.h"
 
+#include <time.h>
+
 struct trust {
     const char *authority, *certificate, *key, *name;
     bool anybody;
@@ -24,6 +26,7 @@ static pl_client *make(const char *url, struct trust trust, pl_status wanted)
     if (trust.name)
         ANSWERS(PL_OK, pl_client_options_set_tls_server_name(options, trust.name, &error));
     ANSWERS(PL_OK, pl_client_options_set_tls_insecure_no_verification(options, trust.anybody, &error));
+    ANSWERS(PL_OK, pl_client_options_set_connect_timeout(options, 3600 * 1000, &error));
     ANSWERS(wanted, pl_client_new(url, options, &client, &error));
     CHECK((client != NULL) == (wanted == PL_OK));
     pl_client_options_free(options);
@@ -34,7 +37,12 @@ static void tries(const char *url, struct trust trust, pl_status wanted)
 {
     pl_client *client = make(url, trust, PL_OK);
     pl_lock *lock = check_lock(client, "tried");
-    ANSWERS(wanted, pl_lock_acquire(lock, 10000, &error));
+    /* A waiter would retry for the whole connect timeout. A wait for a turn inside a binding does not make one. */
+    pl_lock_count_caller(lock);
+    pl_lock_count_turn(lock, 1000);
+    const time_t begun = time(NULL);
+    ANSWERS(wanted, pl_lock_acquire(lock, 30000, &error));
+    CHECK(time(NULL) - begun < 29);
     CHECK(pl_lock_is_held(lock) == (wanted == PL_OK));
     pl_lock_free(lock);
     pl_client_free(client);

@@ -188,6 +188,18 @@ static void a_hand_over_wakes_only_the_next_thread(const portalock::client &clie
     CHECK(sleeps.back().get() < long{count / 2});
 }
 
+static void a_thread_that_has_waited_for_its_turn_is_told_of_a_refused_password_at_once(const char *url)
+{
+    const portalock::client client(url, portalock::client_options().pool_size(0).connect_timeout(1h));
+    portalock::lock lock = lock_of(client, "refused");
+    lock.lock();
+    auto next = start([&] { THROWS(auth, lock.lock()); });
+    await([&] { return client.stats()[portalock::stat::waiting] == 1; });
+    client.set_credentials("ann", "expired");
+    lock.unlock();
+    CHECK(next.wait_for(60s) == std::future_status::ready);
+}
+
 int main(int argc, char **argv)
 try {
     CHECK(argc == 2);
@@ -203,6 +215,7 @@ try {
 #endif
     readers_that_came_before_a_writer_read_together(argv[1]);
     a_hand_over_wakes_only_the_next_thread(own);
+    a_thread_that_has_waited_for_its_turn_is_told_of_a_refused_password_at_once(argv[1]);
 } catch (const std::exception &error) {
     std::fprintf(stderr, "%s\n", error.what());
     return 1;

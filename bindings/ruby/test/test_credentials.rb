@@ -38,6 +38,16 @@ class CredentialsTest < PortalockTest
     assert_predicate Process.wait2(child).last, :success?
   end
 
+  def test_a_thread_that_has_waited_for_its_turn_is_told_of_a_refused_password_at_once
+    own = client(pool_size: 0, connect_timeout: 3600)
+    lock = own.lock(lock_name).acquire
+    following = Thread.new { assert_raises(Portalock::AuthError) { lock.acquire(timeout: 2 * LONG) } }
+    eventually { own.stats.waiting == 1 }
+    own.set_credentials(user: "ann", password: "expired")
+    lock.release
+    assert following.join(LONG), "the thread waits for new credentials"
+  end
+
   def test_a_campaign_waits_for_a_late_password_after_a_lost_term
     late = nil
     result = @client.campaign("office") do |term|

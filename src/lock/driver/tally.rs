@@ -40,9 +40,10 @@ struct State {
 
 struct TalliedAcquire {
     begun: Instant,
-    /// How long the caller had waited for its turn at the lock object, before `begun`.
-    turn: Duration,
-    has_waited: bool,
+    /// How long the caller had waited for its turn at the lock object, before `begun`. `None` if it
+    /// had its turn at once.
+    turn: Option<Duration>,
+    has_waited_at_server: bool,
     is_hand_over: bool,
     deadline: Option<Instant>,
     is_overdue: bool,
@@ -61,8 +62,8 @@ impl Tally {
         state.unanswered = Some(Unanswered::after(state.unanswered.take(), begun));
         state.acquire = Some(TalliedAcquire {
             begun,
-            turn: turn.unwrap_or_default(),
-            has_waited: turn.is_some(),
+            turn,
+            has_waited_at_server: false,
             is_hand_over: turn.is_some(),
             deadline: state.deadline.take(),
             is_overdue: false,
@@ -75,16 +76,18 @@ impl Tally {
     /// not granted.
     pub(super) fn note_wait(&self, is_hand_over: Option<bool>) {
         if let Some(acquire) = &mut lock(&self.state).acquire {
-            acquire.has_waited = true;
+            acquire.has_waited_at_server = true;
             acquire.is_hand_over = is_hand_over.unwrap_or(acquire.is_hand_over);
         }
     }
 
-    /// How long the present acquire has lasted, if it has had to wait.
-    pub(super) fn waited(&self) -> Option<Duration> {
+    /// How long the present acquire has lasted, if it has had to wait for others at the server. A
+    /// thread's wait for its turn inside a binding does not count, because it shows nothing about
+    /// the server, not even that the login has ever worked.
+    pub(super) fn waited_at_server(&self) -> Option<Duration> {
         let state = lock(&self.state);
         let acquire = state.acquire.as_ref()?;
-        acquire.has_waited.then(|| acquire.begun.elapsed())
+        acquire.has_waited_at_server.then(|| acquire.begun.elapsed())
     }
 
     /// Makes a cancel of the present acquire count as a timeout, for a binding that enforces the
@@ -147,7 +150,8 @@ impl Tally {
         let is_late = acquire.deadline.is_some_and(|deadline| deadline <= Instant::now());
         let is_timeout = acquire.is_overdue && status == Status::Cancelled
             || is_late && outcome.as_ref().is_err_and(Error::is_retryable);
-        let waited = acquire.has_waited.then(|| acquire.turn + acquire.begun.elapsed());
+        let has_waited = acquire.turn.is_some() || acquire.has_waited_at_server;
+        let waited = has_waited.then(|| acquire.turn.unwrap_or_default() + acquire.begun.elapsed());
         self.count(if is_timeout { Status::Timeout } else { status }, waited, acquire.is_hand_over);
         if status == Status::Ok {
             state.is_held = true;

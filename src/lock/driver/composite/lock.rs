@@ -127,7 +127,7 @@ impl Composite {
                 let cores = parts.granted();
                 parts.latest_holds =
                     cores.iter().map(|core| (core.clone(), core.handle.latest_hold())).collect();
-                let waited = self.handle.tally.waited();
+                let waited = self.handle.tally.waited_at_server();
                 self.log(&Notice::Granted { waited, is_hand_over: false }, &cores);
                 *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slots }));
                 self.handle.acquired(Ok(()));
