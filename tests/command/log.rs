@@ -45,11 +45,18 @@ fn an_acquire_that_fails_logs_no_grant_of_its_parts() {
 }
 
 #[test]
-fn the_unused_period_of_a_permit_is_logged_under_its_semaphore() {
+fn an_unused_period_is_logged_once_for_a_semaphore_and_for_each_name_of_a_set() {
     let server = Server::start();
-    let log = logged(&server, "info", "--permits 2 --hold-at-least 1m gpu /nonexistent").run().err;
-    let line = log.lines().find(|line| line.contains("given back"));
-    assert!(line.is_some_and(|line| line.contains(" channel=gpu ")), "{log}");
+    for (words, names) in [("--permits 3 --take 2 gpu", &["gpu"][..]), ("--with a b", &["a", "b"])]
+    {
+        let words = format!("--hold-at-least 1m {words} /nonexistent");
+        let log = logged(&server, "info", &words).run().err;
+        let lines: Vec<_> = log.lines().filter(|line| line.contains("given back")).collect();
+        assert_eq!(lines.len(), names.len(), "{log}");
+        for (line, name) in lines.iter().zip(names) {
+            assert!(line.contains(&format!(" channel={name} ")), "{log}");
+        }
+    }
 }
 
 #[test]

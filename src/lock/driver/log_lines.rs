@@ -47,6 +47,9 @@ pub(super) fn log(notice: &Notice, subject: &LogSubject<'_>, pause_hint: &str) {
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
             "a period keeps the lock"
         ),
+        Notice::Unused if is_inner => {
+            log::debug!(channel, holder:%, state = "released"; "inner lock: its period is removed");
+        }
         Notice::Unused => {
             log::info!(channel, holder:%, state = "released"; "the job has not started, so its period is given back");
         }

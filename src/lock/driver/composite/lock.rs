@@ -318,11 +318,14 @@ impl Lockable for Composite {
         if !is_meant {
             return false;
         }
-        let mut had_period = false;
+        let mut with_period = Vec::new();
         for (core, hold) in &inner.parts.latest_holds {
-            had_period |= core.remove_period(Some(*hold));
+            if core.remove_period(Some(*hold)) {
+                with_period.push(core.clone());
+            }
         }
-        had_period
+        self.log(&Notice::Unused, &with_period);
+        !with_period.is_empty()
     }
 
     /// Releases all parts, and only then waits for the server.
