@@ -1,18 +1,24 @@
 //! Notices that a pool is too small: it closes connections, and soon has to open them again.
 
+use std::os::fd::RawFd;
 use std::time::{Duration, Instant};
+
+use crate::base::descriptors;
 
 /// A pool is too small if it has to replace this many connections within [`WINDOW`].
 const TOO_MANY: u32 = 16;
 const WINDOW: Duration = Duration::from_secs(30);
 
-/// A connection that closes in order blocks its local port for a minute. A host can afford one
-/// replaced connection in this time.
+/// A connection that the client closes first blocks its local port for a minute. A host can afford
+/// one replaced connection in this time.
 const PACE: Duration = Duration::from_millis(100);
 /// The churn is *heavy* while the replacements are further ahead of the [`PACE`] than this.
 const HEAVY_LEAD: Duration = Duration::from_secs(10);
 /// A greater lead is forgotten, so that heavy churn ends soon after its load.
 const MAX_LEAD: Duration = Duration::from_secs(15);
+/// The most sockets of a process that wait for the server to close them, however many descriptors
+/// the process may open.
+const MOST_QUITTING: u64 = 4096;
 
 /// What the user has to be told, once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +37,9 @@ pub(super) struct Churn {
     replaced: u32,
     /// When the replacements so far would have ended at the [`PACE`].
     paced_until: Option<Instant>,
+    /// The highest descriptor that a connection has got since the replacements were last behind
+    /// the [`PACE`]. It shows how many descriptors the process needs at the peak of this load.
+    highest_descriptor: RawFd,
     told: Option<Advice>,
 }
 
@@ -46,7 +55,11 @@ impl Churn {
     }
 
     /// Notes a new connection. It counts if it only replaces one that the full pool has closed.
-    pub(super) fn note_opened(&mut self, now: Instant) -> Option<Advice> {
+    pub(super) fn note_opened(&mut self, descriptor: RawFd, now: Instant) -> Option<Advice> {
+        if self.lead(now).is_zero() {
+            self.highest_descriptor = 0;
+        }
+        self.highest_descriptor = self.highest_descriptor.max(descriptor);
         if !self.is_counting(now) || self.replaced == self.closed {
             return None;
         }
@@ -64,8 +77,16 @@ impl Churn {
         advice
     }
 
+    /// How many surplus sockets may wait at a time for the server to close them. `None` unless the
+    /// churn is heavy. They get only half of the descriptors that the load leaves free, because the
+    /// program's next connections need descriptors before these sockets have closed.
+    pub(super) fn quit_limit(&self, now: Instant) -> Option<usize> {
+        let spare = || descriptors::left_above(self.highest_descriptor) / 2;
+        self.is_heavy(now).then(|| spare().min(MOST_QUITTING) as usize)
+    }
+
     /// Whether so many connections are replaced that the host's local ports may run short.
-    pub(super) fn is_heavy(&self, now: Instant) -> bool {
+    fn is_heavy(&self, now: Instant) -> bool {
         self.lead(now) > HEAVY_LEAD
     }
 
@@ -87,8 +108,9 @@ mod tests {
     fn reports(closed: u32, pause: Duration) -> usize {
         let (mut churn, mut now, mut reports) = (Churn::default(), Instant::now(), 0);
         for _ in 0..10 {
-            reports +=
-                (0..100).filter(|_| churn.note_opened(now) == Some(Advice::PoolTooSmall)).count();
+            reports += (0..100)
+                .filter(|_| churn.note_opened(3, now) == Some(Advice::PoolTooSmall))
+                .count();
             for _ in 0..closed {
                 churn.note_closed(now);
             }
@@ -105,6 +127,20 @@ mod tests {
     }
 
     #[test]
+    fn closing_sockets_get_none_of_the_descriptors_that_the_peak_of_the_load_needs() {
+        let limit_with_peak = |peak| {
+            let (mut churn, now) = (Churn::default(), Instant::now());
+            for descriptor in [3, peak].into_iter().chain([3; 200]) {
+                churn.note_closed(now);
+                churn.note_opened(descriptor, now);
+            }
+            churn.quit_limit(now)
+        };
+        assert!(limit_with_peak(3) > Some(100));
+        assert_eq!(limit_with_peak(RawFd::MAX), Some(0));
+    }
+
+    #[test]
     fn churn_is_heavy_only_above_ten_a_second_and_only_while_it_lasts() {
         let mut churn = Churn::default();
         let mut now = Instant::now();
@@ -113,7 +149,7 @@ mod tests {
             for _ in 0..60 * rate {
                 now += Duration::from_secs(1) / rate;
                 churn.note_closed(now);
-                warnings += u32::from(churn.note_opened(now) == Some(Advice::HeavyChurn));
+                warnings += u32::from(churn.note_opened(3, now) == Some(Advice::HeavyChurn));
             }
             (churn.is_heavy(now), warnings)
         };

@@ -17,6 +17,7 @@ mod network_path;
 mod orphans;
 mod pool;
 mod pooled_blocking;
+mod quit;
 pub(crate) mod session;
 mod shared_connections;
 mod witness;

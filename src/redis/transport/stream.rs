@@ -39,7 +39,6 @@ pub(crate) struct Stream {
     /// `None` unless the connection uses TCP.
     keepalive: Option<Keepalive>,
     layer: Layer,
-    ends_with_reset: Cell<bool>,
 }
 
 /// When the system closes a silent TCP connection.
@@ -84,7 +83,6 @@ impl Stream {
             keepalive: tcp
                 .then(|| Keepalive { patience: Cell::default(), chosen: options.keepalive }),
             layer: tls.map_or(Layer::Plain, |tls| Layer::Tls(Box::new(tls))),
-            ends_with_reset: Cell::new(false),
         };
         if let Some(patience) = &options.keepalive {
             stream.tune(*patience);
@@ -100,11 +98,24 @@ impl Stream {
         }
     }
 
-    /// Lets a TCP connection end with a reset when its socket is dropped. An orderly close would
-    /// block the local port for a minute.
-    pub(crate) fn end_with_reset(&self) {
-        let is_tcp = self.keepalive.is_some();
-        self.ends_with_reset.set(is_tcp && self.socket.set_linger(Some(Duration::ZERO)).is_ok());
+    pub(crate) fn is_tcp(&self) -> bool {
+        self.keepalive.is_some()
+    }
+
+    /// Like [`receive`](Transport::receive), but returns zero only once the peer has closed the
+    /// socket itself. With TLS, `receive` already does so at the peer's `close_notify`.
+    pub(crate) fn receive_until_closed(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.receive(buffer)?;
+        let (0, Layer::Tls(tls)) = (count, &mut self.layer) else { return Ok(count) };
+        let mut socket = NoSigpipe(&self.socket);
+        let rest = socket.read(buffer);
+        // Some proxies keep the socket open until their `close_notify` is answered. A peer that has
+        // closed it gets no answer, because its system would respond with a reset.
+        if rest.is_err() {
+            tls.farewell(&mut socket);
+        }
+        self.layer = Layer::Plain;
+        rest
     }
 
     /// The socket. It stays open while a clone of it exists.
@@ -120,7 +131,6 @@ impl Stream {
             connected: true,
             keepalive: None,
             layer: Layer::Local(session),
-            ends_with_reset: Cell::new(false),
         })
     }
 
@@ -210,9 +220,7 @@ impl Transport for Stream {
         {
             tls.farewell(&mut NoSigpipe(&self.socket));
         }
-        if !self.ends_with_reset.get() {
-            let _ = self.socket.shutdown(Shutdown::Both);
-        }
+        let _ = self.socket.shutdown(Shutdown::Both);
         self.layer = Layer::Plain;
     }
 }

@@ -1,10 +1,14 @@
 //! The limits for a client's unused connections, and the hint in the log that `pool_size` is too
 //! small.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
 use log::Level;
 use portalock::{Client, ClientOptions, Wait};
 
 use crate::support::process::alone;
+use crate::support::proxy::Proxy;
 use crate::support::{Server, wait_until};
 use crate::{LONG, lock, logged, ms};
 
@@ -37,31 +41,90 @@ fn a_pool_that_is_too_small_is_logged_once() {
     });
 }
 
+/// Takes and releases 50 locks at a time, of which the pool keeps 8 connections. Returns when the
+/// server has no other connections left. Ten rounds make the churn heavy.
+fn churn(server: &Server, client: &Client, rounds: usize) {
+    let locks: Vec<_> = (0..50).map(|at| lock(client, &format!("job{at}"))).collect();
+    for _ in 0..rounds {
+        for lock in &locks {
+            lock.acquire(Wait::For(LONG)).unwrap();
+        }
+        for lock in &locks {
+            lock.release().unwrap();
+        }
+    }
+    let kept = 8 * server.connections_per_member();
+    assert!(wait_until(LONG, || tcp_connections(server) == kept), "{}", tcp_connections(server));
+}
+
+#[cfg(target_os = "linux")]
+fn assert_only_heavy_churn_spares_ports(server: &Server, client: &Client) {
+    const TIME_WAIT: &str = "06";
+    let blocked_after = |rounds| {
+        churn(server, client, rounds);
+        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        sockets.matches(&format!(":{:04X} {TIME_WAIT} ", server.open_port())).count()
+    };
+    assert!(blocked_after(1) > 20, "a quiet client closes first");
+    let before = blocked_after(10);
+    // Without `QUIT` these rounds would block 420 ports. The list is no snapshot, so it varies.
+    assert!(blocked_after(10) < before + 100);
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn only_under_heavy_churn_do_surplus_connections_end_without_blocking_a_port() {
-    const TIME_WAIT: &str = "06";
     let server = Server::start();
-    let client = crate::client(&server.tcp_url());
-    let kept = 8 * server.connections_per_member();
-    let blocked_after = |rounds| {
-        let locks: Vec<_> = (0..50).map(|at| lock(&client, &format!("job{at}"))).collect();
-        for _ in 0..rounds {
-            for lock in &locks {
-                lock.acquire(Wait::For(LONG)).unwrap();
-            }
-            for lock in &locks {
-                lock.release().unwrap();
-            }
+    assert_only_heavy_churn_spares_ports(&server, &crate::client(&server.tcp_url()));
+}
+
+#[cfg(all(target_os = "linux", feature = "tls"))]
+#[test]
+fn surplus_connections_with_tls_block_no_port_either() {
+    use crate::support::tls::{Authority, Secure};
+    needs!(Tls);
+    let secure = Secure::start(&Authority::new(), "no");
+    let mut options = ClientOptions::new();
+    options.tls_insecure_no_verification(true);
+    assert_only_heavy_churn_spares_ports(
+        &secure.server,
+        &Client::new(&secure.url(), options).unwrap(),
+    );
+}
+
+/// A firewall can drop a reset, which is never sent again.
+#[test]
+fn the_server_closes_surplus_connections_even_if_it_never_sees_the_client_close_them() {
+    let server = Server::start();
+    let drops_closes = Arc::new(AtomicBool::new(false));
+    let is_dropping = drops_closes.clone();
+    let firewall = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() && piece.is_last {
+            wait_until(2 * LONG, || !is_dropping.load(Ordering::SeqCst));
         }
-        assert!(wait_until(LONG, || tcp_connections(&server) == kept));
-        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
-        sockets.matches(&format!(":{:04X} {TIME_WAIT} ", server.port())).count()
-    };
-    assert!(blocked_after(1) > 20, "a quiet client closes in order");
-    let before = blocked_after(10);
-    // Without resets these rounds would block 420 ports. The list is no snapshot, so it varies.
-    assert!(blocked_after(10) < before + 100);
+    });
+    let client = crate::client(&firewall.url());
+    churn(&server, &client, 10);
+    drops_closes.store(true, Ordering::SeqCst);
+    churn(&server, &client, 1);
+    drops_closes.store(false, Ordering::SeqCst);
+}
+
+#[test]
+fn the_client_closes_surplus_connections_if_quit_is_refused_or_unanswered() {
+    for replacement in ["*1\r\n$4\r\nNOPE\r\n", ""] {
+        let server = Server::start();
+        let quits = Arc::new(AtomicUsize::new(0));
+        let counted = quits.clone();
+        let proxy = Proxy::editing(server.port(), move |piece| {
+            if piece.is_request() && piece.has("QUIT") {
+                counted.fetch_add(1, Ordering::SeqCst);
+                piece.bytes = replacement.into();
+            }
+        });
+        churn(&server, &crate::client(&proxy.url()), 10);
+        assert!(quits.load(Ordering::SeqCst) > 0);
+    }
 }
 
 /// The test's own connections use the unix socket.
