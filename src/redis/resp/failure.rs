@@ -11,6 +11,12 @@ pub(crate) fn of_lock(error: Error, names: &Names) -> Error {
     error.map_missing_rule(|rules| rule::for_lock(rules, names))
 }
 
+/// Corrects the missing rule for the one subscription of a shared connection that belongs to no
+/// lock.
+pub(crate) fn of_shared_channel(error: Error) -> Error {
+    error.map_missing_rule(|rules| rules.replace(rule::CHANNELS, rule::SHARED_CHANNEL))
+}
+
 /// The error for a sentinel that is asked about locks.
 pub(crate) fn of_sentinel(status: Status) -> Error {
     let text = "the server is a sentinel, and locks need the master; use a URL with the scheme \

@@ -30,6 +30,8 @@ pub(crate) const DATABASE: &str = "+select";
 pub(crate) const OTHER_DATABASE: &str = "put a database that this user may use into the URL";
 /// `NAME` stands for the lock's name, or for the common beginning of several names.
 pub(crate) const CHANNELS: &str = "&NAME*";
+/// The channel on which a shared connection sends heartbeats to itself.
+pub(crate) const SHARED_CHANNEL: &str = "&portalock-*";
 pub(crate) const KEY: &str = "~NAME*-fence";
 /// The counter of tickets.
 pub(crate) const LINE_KEY: &str = "~NAME*-lock-line";

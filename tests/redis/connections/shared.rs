@@ -325,6 +325,19 @@ fn a_shared_connection_is_served_after_short_timeouts() {
 }
 
 #[test]
+fn a_command_that_is_refused_to_the_connection_itself_names_its_own_rule() {
+    needs!(ChannelRules);
+    let server = Server::start();
+    server.run_acl(&["ACL SETUSER limited on >secret +@all ~* resetchannels &jobs*"]);
+    let url = format!("redis://limited:secret@127.0.0.1:{}", server.port());
+    let acquire = || lock(&sharing_client(&url), "jobs").acquire(Wait::For(LONG));
+    let error = failure(acquire());
+    assert!(error.message().ends_with("(missing rule: &portalock-*)"), "{error}");
+    server.run_acl(&["ACL SETUSER limited &portalock-*"]);
+    acquire().unwrap();
+}
+
+#[test]
 fn a_command_that_is_refused_to_one_lock_costs_no_other() {
     needs!(ChannelRules);
     let server = Server::start();
