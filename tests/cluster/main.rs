@@ -21,6 +21,7 @@ mod pool;
 mod recipes;
 mod reconnect;
 mod refusals;
+mod resp2;
 mod shared;
 mod terms;
 #[cfg(feature = "tls")]

@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use redis::Value;
+
 use super::batch::{Label, Lane, Unsent};
 use super::framed::Framed;
 use crate::redis::resp::{Commands, Expect, Side};
@@ -19,6 +21,7 @@ use crate::redis::transport::Transport;
 /// explorer of the protocol covers that case (`two_streams`).
 pub(super) struct CommandSocket<T> {
     pub(super) framed: Framed<T>,
+    pub(super) replies: Replies,
     /// The socket for `waves[0]`, the group of commands that is sent next or already awaits its
     /// replies. Later waves alternate between the two sockets.
     side: Side,
@@ -44,7 +47,12 @@ struct Step {
 
 impl<T: Transport> CommandSocket<T> {
     pub(super) fn new(transport: T) -> Self {
-        Self { framed: Framed::new(transport), side: Side::Rest, waves: [Wave::default()].into() }
+        Self {
+            framed: Framed::new(transport),
+            replies: Replies::default(),
+            side: Side::Rest,
+            waves: [Wave::default()].into(),
+        }
     }
 
     /// Queues a batch of commands. It is split into steps, each for one of the two sockets. The
@@ -147,5 +155,56 @@ impl<T: Transport> CommandSocket<T> {
     /// Whether new commands of this lane would have to wait for earlier ones that are not sent yet.
     pub(super) fn has_unsent_in(&self, lane: &Lane) -> bool {
         self.last_wave_of(lane).is_some()
+    }
+}
+
+/// The replies that were read from the second socket, and are not passed on yet.
+///
+/// A cluster node that loses a slot ends the subscriptions in it, and says so on the socket for
+/// channels. A count of zero can overtake that notice, and would look like a miscount to a waiter
+/// that believes it is subscribed. So such a reply, and all after it, wait for a `PING` on the
+/// socket for channels. If the notice has not come by then, the count really is wrong.
+#[derive(Default)]
+pub(super) struct Replies {
+    values: VecDeque<Value>,
+    /// How many of the first `values` were read before the latest `PING` was sent.
+    before_ping: usize,
+    awaits_pong: bool,
+}
+
+impl Replies {
+    pub(super) fn len(&self) -> usize {
+        self.values.len()
+    }
+
+    pub(super) fn push(&mut self, value: Value) {
+        self.values.push_back(value);
+    }
+
+    /// Returns the next reply, unless it has to wait. If it `is_suspect` and no `PING` has followed
+    /// it yet, appends one to `channels_out`, the unwritten bytes of the socket for channels.
+    pub(super) fn pop(
+        &mut self,
+        is_suspect: impl FnOnce(&Value) -> bool,
+        channels_out: &mut Vec<u8>,
+    ) -> Option<Value> {
+        if self.awaits_pong {
+            return None;
+        }
+        if self.before_ping > 0 {
+            self.before_ping -= 1;
+        } else if is_suspect(self.values.front()?) {
+            channels_out.extend_from_slice(b"*1\r\n$4\r\nPING\r\n");
+            self.before_ping = self.values.len();
+            self.awaits_pong = true;
+            return None;
+        }
+        self.values.pop_front()
+    }
+
+    /// Called for each reply on the socket for channels. Returns `true` if it answers the `PING` of
+    /// [`pop`](Self::pop). That socket owes nothing else while replies wait here.
+    pub(super) fn take_pong(&mut self) -> bool {
+        std::mem::take(&mut self.awaits_pong)
     }
 }
