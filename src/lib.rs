@@ -47,7 +47,7 @@ pub use base::backoff::Backoff;
 #[doc(hidden)]
 pub use base::passing::{retry_at_once, retry_when_ready};
 #[doc(hidden)]
-pub use base::pem_source::may_be_key;
+pub use base::pem_source::may_be_secret;
 #[doc(hidden)]
 pub use doctor::TimeLimit;
 pub use doctor::{Finding, Severity};

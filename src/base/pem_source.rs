@@ -26,8 +26,13 @@ impl PemSource {
     }
 }
 
+/// Whether a text may contain a key, or a URL or a part of one, which may have a password.
+pub fn may_be_secret(text: &str) -> bool {
+    text.contains("://") || text.contains('@') || may_be_key(text)
+}
+
 /// Whether a path or a name looks like a key in PEM or in base64, which no message may show.
-pub fn may_be_key(text: &str) -> bool {
+pub(crate) fn may_be_key(text: &str) -> bool {
     /// The shortest line that common encoders write. The smallest key has 64 characters.
     const LINE: usize = 60;
     // A long path can consist of the same characters, but has few capitals. Base64 has about 40 %.

@@ -8,7 +8,7 @@ use super::target::Target;
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{ClientOptions, MAX_TEXT_BYTES};
-use crate::base::pem_source::may_be_key;
+use crate::base::pem_source::may_be_secret;
 use crate::redis::resp::Login;
 
 pub(crate) struct LoginFile {
@@ -122,7 +122,7 @@ pub(super) fn first_line(path: &Path) -> Result<String> {
 pub(super) fn unusable(path: &Path, why: &str) -> Error {
     let path = path.to_string_lossy();
     // The program may have passed what the file should contain.
-    let is_secret = path.contains("://") || may_be_key(&path);
-    let file = if is_secret { "a file whose path is a URL or a key" } else { &path };
+    let file =
+        if may_be_secret(&path) { "a file whose path looks like a URL or a key" } else { &path };
     Error::new(Status::Invalid, format!("the password in {file} cannot be used: {why}"))
 }

@@ -1,5 +1,6 @@
 //! Removes keys and the passwords of URLs from messages, and from the environment of the command.
 
+pub use portalock::may_be_secret;
 use url::Url;
 
 /// The text in place of a password.
@@ -23,11 +24,6 @@ pub fn conceal(text: &str) -> String {
         Some((_, host)) => format!("{scheme}://{HIDDEN}@{host}"),
         None => text.split_inclusive(char::is_whitespace).map(conceal_host).collect(),
     }
-}
-
-/// Whether a text may contain a key, or a URL or a part of one, which may have a password.
-pub fn may_be_secret(text: &str) -> bool {
-    text.contains("://") || text.contains('@') || portalock::may_be_key(text)
 }
 
 /// Replaces an argument that the command line does not accept, if it may be a secret.

@@ -140,9 +140,11 @@ fn a_password_file_counts_only_when_the_server_accepts_it() {
 
 #[test]
 fn a_url_in_place_of_a_password_file_is_not_shown() {
-    let url = "unix:///nonexistent?password_file=redis%3A%2F%2F%3Ahunter2%40host";
-    let refusal = failure(Client::new(url, ClientOptions::new())).to_string();
-    assert!(refusal.contains("path is a URL") && !refusal.contains("hunter2"), "{refusal}");
+    for path in ["redis%3A%2F%2F%3Ahunter2%40host", "ann%3Ahunter2%40host"] {
+        let url = format!("unix:///nonexistent?password_file={path}");
+        let refusal = failure(Client::new(&url, ClientOptions::new())).to_string();
+        assert!(refusal.contains("like a URL") && !refusal.contains("hunter2"), "{refusal}");
+    }
 }
 
 #[test]
