@@ -184,8 +184,8 @@ private:
 
     [[PORTALOCK_ABI]] detail::outcome token_status() const noexcept
     {
-        return grant_.token != 0 ? detail::outcome()
-                                 : detail::outcome::saying(PL_NOT_HELD, "the hold has no fencing token");
+        const char *const none = "the hold has no fencing token; only an exclusive hold with the option fencing has one";
+        return grant_.token != 0 ? detail::outcome() : detail::outcome::saying(PL_NOT_HELD, none);
     }
 
     [[PORTALOCK_ABI]] pl_lock *handle() const noexcept

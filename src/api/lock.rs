@@ -441,6 +441,15 @@ impl Lock {
         self.core.parts().iter().find(|part| *part.handle.name == *name)?.fencing_token()
     }
 
+    /// The error for a missing fencing token. `what` says what is missing, and the option is named
+    /// if it is the cause.
+    pub(crate) fn no_token_error(&self, what: &str) -> Error {
+        let options = &self.handle().options;
+        let has_fencing = options.fencing || options.fencing_clock;
+        let cause = if has_fencing { "" } else { ", because the option fencing is not set" };
+        Error::new(Status::NotHeld, format!("{what}{cause}"))
+    }
+
     /// Returns the slot of a [semaphore](crate::Client::semaphore) that is held: 0 to one less than
     /// its permits. No other holder has the same. `None` if no permit is held. Of several, it is
     /// the lowest.

@@ -11,7 +11,6 @@ use super::sanitizer;
 use super::shield::shield;
 use super::status::{PL_MODE_NONE, pl_mode, pl_status};
 use crate::api::Hold;
-use crate::base::error::{Error, Status};
 
 /// The number of one grant of a lock object. A function that takes this number never sees or ends a later hold of that
 /// object. Any thread can use it, and it needs no free. No number comes twice in a process, and 0 is not a hold.
@@ -112,8 +111,9 @@ pub extern "C" fn pl_hold_fencing_token(
 ) -> pl_status {
     guard(error, || {
         check_place("token", token)?;
-        let found = Hold::from_raw(&ours(lock)?.lock, hold).fencing_token();
-        let none = || Error::new(Status::NotHeld, "the hold has no fencing token");
+        let handle = ours(lock)?;
+        let found = Hold::from_raw(&handle.lock, hold).fencing_token();
+        let none = || handle.lock.no_token_error("the hold has no fencing token");
         put("token", token, found.ok_or_else(none)?)
     })
 }

@@ -10,7 +10,7 @@ use super::lock::{handle_of, ours, pl_lock};
 use super::options::{lock_options, mode_of, pl_lock_options};
 use super::shield::{invalid, shield};
 use super::status::{pl_mode, pl_status};
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::Result;
 use crate::protocol::{MAX_NAME_BYTES, Mode};
 
 /// Makes a lock object for one permit of a semaphore. Sends nothing to the server. At most `permits` objects with
@@ -158,8 +158,9 @@ pub extern "C" fn pl_lock_fencing_token_of(
 ) -> pl_status {
     guard(error, || {
         check_place("token", token)?;
-        let found = ours(lock)?.lock.fencing_token_of(text("the name", name)?);
-        let none = || Error::new(Status::NotHeld, "the lock has no fencing token for this name");
+        let handle = ours(lock)?;
+        let found = handle.lock.fencing_token_of(text("the name", name)?);
+        let none = || handle.lock.no_token_error("the lock has no fencing token for this name");
         put("token", token, found.ok_or_else(none)?)
     })
 }

@@ -100,7 +100,17 @@ class LockTest < PortalockTest
     lock = client.lock(lock_name, fencing: true)
     tokens = Array.new(3) { lock.synchronize(&:fencing_token) }
     assert_equal tokens.uniq.sort, tokens
-    assert_raises(Portalock::NotHeld) { lock.fencing_token }
+    refute_match(/option/, assert_raises(Portalock::NotHeld) { lock.fencing_token }.message)
+  end
+
+  def test_the_error_for_a_missing_token_names_the_option_fencing
+    [client.lock(lock_name), client.lock_set([lock_name])].each do |lock|
+      lock.synchronize do |hold|
+        assert_match(/option fencing/, assert_raises(Portalock::NotHeld) { hold.fencing_token }.message)
+        assert_match(/option fencing/, assert_raises(Portalock::NotHeld) { lock.fencing_token }.message)
+        assert_match(/option fencing/, assert_raises(Portalock::NotHeld) { lock.fencing_token_of(lock_name) }.message)
+      end
+    end
   end
 
   def test_a_held_lock_can_be_verified
