@@ -95,7 +95,10 @@ fn a_single_attempt_waits_for_a_new_server_and_a_short_one_names_the_cause() {
     let short = own.lock("job", options()).unwrap();
     let error = failure(short.acquire(Wait::For(ms(100))));
     assert_eq!(error.status(), Status::Server);
-    assert!(error.message().contains("just started"), "{error}");
+    // At a plain URL, the client cannot tell how long the server has been running as the master.
+    for cause in ["just started", "first use of reconnect"] {
+        assert!(error.message().contains(cause), "{error}");
+    }
 
     // The waiter ahead gives up, too. So nobody else would run the job.
     short.start_acquire(None, Wait::For(ms(500)), Some(Box::new(|_| ()))).unwrap();
