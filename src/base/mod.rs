@@ -7,6 +7,7 @@
 pub(crate) mod backoff;
 pub(crate) mod cancellation;
 pub(crate) mod descriptors;
+pub(crate) mod enclosing_run;
 pub(crate) mod error;
 pub(crate) mod first_time;
 pub(crate) mod fork;

@@ -11,7 +11,8 @@ fn an_inner_run_says_why_it_has_no_password() {
     let inner = [env!("CARGO_BIN_EXE_portalock"), "run", "inner", "true"];
     let ended = portalock(&server).args(&["--url", &url, "run", "outer"]).args(&inner).run();
     assert_eq!(ended.code(), 77);
-    assert!(ended.err.contains("--keep-url") && !ended.err.contains("hunter2"), "{ended:?}");
+    assert_eq!(ended.err.matches("--keep-url").count(), 1, "{ended:?}");
+    assert!(!ended.err.contains("hunter2"), "{ended:?}");
 }
 
 #[test]

@@ -26,6 +26,25 @@ fn a_task_takes_the_password_of_the_same_server_from_redis_url() {
 }
 
 #[test]
+fn a_task_is_told_that_the_run_has_removed_the_password_only_if_it_uses_that_url() {
+    let server = Server::with(&[("requirepass", "secret")]);
+    let other = Server::with(&[("requirepass", "secret")]);
+    let set_url = format!("Portalock.configure {{ _1.url = '{}' }}", other.tcp_url());
+    for (login, before, hints) in
+        [(":secret", "", 1), ("default:secret", "", 1), (":secret", &set_url, 0)]
+    {
+        let url = server.tcp_url().replace("://", &format!("://{login}@"));
+        let ended = task(&server, "", &["run", "--url", &url, "x"], before);
+        let error = ended.err.lines().find(|line| line.contains("AuthError")).expect(&ended.err);
+        assert_eq!(error.matches("--keep-url").count(), hints, "{ended:?}");
+        assert_eq!(
+            task(&server, "", &["run", "--url", &url, "--keep-url", "x"], "").out,
+            "holds\n"
+        );
+    }
+}
+
+#[test]
 fn a_task_is_silent_if_the_run_has_the_prefix_of_its_application() {
     let server = Server::start();
     let url = server.tcp_url();

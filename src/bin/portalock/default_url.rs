@@ -9,7 +9,7 @@ pub const DEFAULT_URL: &str = "redis://127.0.0.1:6379";
 
 enum Origin {
     Default,
-    EnclosingRun { has_password: bool },
+    EnclosingRun,
 }
 
 static ORIGIN: OnceLock<Origin> = OnceLock::new();
@@ -21,9 +21,9 @@ pub fn choose() -> String {
 }
 
 /// Notes for [`explain`] that the URL is from the environment, which an enclosing run may have set.
-pub fn note_inherited(has_password: bool) {
+pub fn note_inherited() {
     if std::env::var_os("PORTALOCK_NAME").is_some() {
-        let _ = ORIGIN.set(Origin::EnclosingRun { has_password });
+        let _ = ORIGIN.set(Origin::EnclosingRun);
     }
 }
 
@@ -34,11 +34,7 @@ pub fn explain(error: &Error) -> String {
         (Some(Origin::Default), Status::Refused) => {
             "; this is the default address, because neither --url nor PORTALOCK_URL is set"
         }
-        (Some(Origin::EnclosingRun { has_password: false }), Status::Auth) => {
-            "; the enclosing run has passed on no password: put password_file in its URL, or give \
-             it --keep-url if the password is in that URL"
-        }
-        (Some(Origin::EnclosingRun { .. }), Status::Tls) => {
+        (Some(Origin::EnclosingRun), Status::Tls) => {
             "; the enclosing run passes on only its URL, so put TLS settings such as tls_ca_file there"
         }
         _ => "",

@@ -82,12 +82,6 @@ pub fn without_password(url: &str) -> Option<String> {
     Some(rest)
 }
 
-/// Whether a URL names a file with the server's password.
-pub fn names_password_file(url: &str) -> bool {
-    let (single, _) = split_hosts(url);
-    Url::parse(&single).is_ok_and(|url| url.query_pairs().any(|(name, _)| name == "password_file"))
-}
-
 /// The range of the hosts in a URL: from `://`, or the last `@` after it, to the path.
 fn hosts_of(url: &str) -> std::ops::Range<usize> {
     let start = url.find("://").map_or(0, |at| at + 3);
@@ -168,12 +162,5 @@ mod tests {
             assert_eq!(without_password(url).as_deref(), Some(rest));
         }
         assert_eq!(without_password("hunter2"), None);
-    }
-
-    #[test]
-    fn the_password_file_of_the_sentinels_is_not_that_of_the_server() {
-        let url = "redis-sentinel://a:1,b:2/main?sentinel_password_file=/a";
-        assert!(!names_password_file(url));
-        assert!(names_password_file(&format!("{url}&password_file=/b")));
     }
 }

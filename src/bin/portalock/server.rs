@@ -11,7 +11,7 @@ use portalock::{Client, ClientOptions, MAX_TEXT_BYTES};
 use crate::arguments::{Arguments, Command, Doctor, Server, Tls};
 use crate::default_url::{self, DEFAULT_URL};
 use crate::failure::Failure;
-use crate::{exit, secret};
+use crate::exit;
 
 /// The variable that has the URL if no option names one.
 pub const URL_VARIABLE: &str = "PORTALOCK_URL";
@@ -51,10 +51,7 @@ fn written_url(arguments: &Arguments) -> Result<String, Failure> {
             Err(Failure::new(exit::USAGE, why))
         }
         Ok(url) => {
-            let has_file = server.password_file.is_some() || secret::names_password_file(&url);
-            default_url::note_inherited(
-                has_file || secret::without_password(&url).as_ref() != Some(&url),
-            );
+            default_url::note_inherited();
             Ok(url)
         }
         Err(std::env::VarError::NotUnicode(_)) => {

@@ -96,6 +96,11 @@ fn describe_refusal(error: &Error, server: &Server) -> Error {
     if error.cause() == Some(Cause::NoPassword) {
         error = Error::new(error.status(), format!("{error}{}", server.whose_password()));
     }
+    if error.status() == Status::Auth && server.access.login.lacks_password_of_run() {
+        let hint = "the enclosing portalock run has passed on no password: put password_file in its \
+                    URL, or give it --keep-url if the password is in that URL";
+        error = Error::new(Status::Auth, format!("{error}; {hint}"));
+    }
     if server.was_found() { server.name_in(&error) } else { error }
 }
 
