@@ -5,7 +5,6 @@ import "C"
 
 import (
 	"fmt"
-	"math"
 	"os"
 	"strconv"
 	"strings"
@@ -44,7 +43,9 @@ type LogLine struct {
 	Fields  []LogField
 
 	whole string
-	kind  uint64
+	// kind is equal for lines that report the same thing: a number from the C library, or the message of a warning from
+	// this Go package.
+	kind any
 }
 
 // LogField is a field of a [LogLine], such as "channel", the name of the lock. Value is a string or an int64.
@@ -113,6 +114,8 @@ type logReader struct {
 	passing sync.Mutex
 	// The number of warnings from this Go package, and not from the C library, that wait for the handler.
 	ownWarnings atomic.Int32
+	// warned is closed when the handler has had all of those warnings; nil before the first one. mu guards the field.
+	warned chan struct{}
 }
 
 var logging logReader
@@ -171,7 +174,7 @@ func (r *logReader) listen() {
 func (r *logReader) leave() {
 	r.mu.Lock()
 	r.clients--
-	ready, ended := r.ready, r.ended
+	ready, ended, warned := r.ready, r.ended, r.warned
 	if r.clients > 0 || ready == nil {
 		r.mu.Unlock()
 		return
@@ -180,9 +183,16 @@ func (r *logReader) leave() {
 	r.mu.Unlock()
 	// Close the file in the background: File.Close waits for the reading goroutine, which may be in a slow handler.
 	go ready.Close()
-	select {
-	case <-ended:
-	case <-time.After(logPatience):
+	patience := time.After(logPatience)
+	for _, done := range [...]chan struct{}{ended, warned} {
+		if done == nil {
+			continue
+		}
+		select {
+		case <-done:
+		case <-patience:
+			return
+		}
 	}
 }
 
@@ -209,20 +219,29 @@ func (r *logReader) pass(line LogLine) {
 	}
 }
 
-// warn logs a warning of this Go package about the lock with this name. It does not wait for the handler, and drops the
-// warning if too many already wait for the handler.
-func (r *logReader) warn(message, name string) {
-	const mostWaiting, ownKind = 64, math.MaxUint64
+// warn logs a warning of this Go package. It does not wait for the handler, and drops the warning if too many already
+// wait for the handler.
+func (r *logReader) warn(message string, fields ...LogField) {
+	const mostWaiting = 64
 	if r.ownWarnings.Add(1) > mostWaiting {
 		r.ownWarnings.Add(-1)
 		return
 	}
+	line := LogLine{Level: LogWarn, Message: message, Fields: fields, whole: message, kind: message}
+	for _, field := range fields {
+		line.whole += fmt.Sprintf(" %s=%#v", field.Name, field.Value)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before, warned := r.warned, make(chan struct{})
+	r.warned = warned
 	go func() {
+		defer close(warned)
 		defer r.ownWarnings.Add(-1)
-		r.pass(LogLine{
-			Level: LogWarn, Message: message, Fields: []LogField{{"channel", name}},
-			whole: fmt.Sprintf("%s channel=%q", message, name), kind: ownKind,
-		})
+		if before != nil {
+			<-before
+		}
+		r.pass(line)
 	}()
 }
 

@@ -34,6 +34,7 @@ import "C"
 
 import (
 	"math"
+	"sync"
 	"time"
 	"unsafe"
 )
@@ -66,7 +67,7 @@ type mutexSettings struct {
 // to a year. The default is 5 s.
 func WithConnectTimeout(d time.Duration) ClientOption {
 	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
-		return C.pl_client_options_set_connect_timeout(raw, milliseconds(d), e)
+		return C.pl_client_options_set_connect_timeout(raw, optionMilliseconds("WithConnectTimeout", d), e)
 	}}
 }
 
@@ -82,7 +83,7 @@ func WithPoolSize(connections uint32) ClientOption {
 // for never. The default is 30 s.
 func WithIdleTimeout(d time.Duration) ClientOption {
 	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
-		return C.pl_client_options_set_idle_timeout(raw, milliseconds(d), e)
+		return C.pl_client_options_set_idle_timeout(raw, optionMilliseconds("WithIdleTimeout", d), e)
 	}}
 }
 
@@ -120,7 +121,7 @@ func WithSharedConnection() ClientOption {
 // [WithHealthCheckInterval], or 20 s if that interval is 0.
 func WithKeepalive(d time.Duration) ClientOption {
 	return ClientOption{apply: func(raw *C.pl_client_options, e **C.pl_error) C.pl_status {
-		return C.pl_client_options_set_keepalive(raw, milliseconds(d), e)
+		return C.pl_client_options_set_keepalive(raw, optionMilliseconds("WithKeepalive", d), e)
 	}}
 }
 
@@ -216,6 +217,10 @@ func WithTimeout(d time.Duration) MutexOption {
 				"; use TryLock for one attempt, or leave WithTimeout out for no limit")
 			return C.PL_OK
 		}
+		// A program may compute its timeout from a deadline, and get less than a millisecond by chance.
+		if d < 100*time.Microsecond {
+			warnOfMissingUnit("WithTimeout", d)
+		}
 		return C.pl_lock_options_set_timeout(s.raw, milliseconds(d), e)
 	}}
 }
@@ -226,7 +231,7 @@ func WithTimeout(d time.Duration) MutexOption {
 // as the channel is empty.
 func WithCheckInterval(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		return C.pl_lock_options_set_check_interval(s.raw, milliseconds(d), e)
+		return C.pl_lock_options_set_check_interval(s.raw, optionMilliseconds("WithCheckInterval", d), e)
 	}}
 }
 
@@ -238,7 +243,7 @@ func WithCheckInterval(d time.Duration) MutexOption {
 // the default with WithReconnect is instead the longest time that fits into that pause.
 func WithSessionTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		return C.pl_lock_options_set_session_timeout(s.raw, milliseconds(d), e)
+		return C.pl_lock_options_set_session_timeout(s.raw, optionMilliseconds("WithSessionTimeout", d), e)
 	}}
 }
 
@@ -248,7 +253,7 @@ func WithSessionTimeout(d time.Duration) MutexOption {
 func WithGrace(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.limit.grace = d
-		return C.pl_lock_options_set_grace(s.raw, milliseconds(d), e)
+		return C.pl_lock_options_set_grace(s.raw, optionMilliseconds("WithGrace", d), e)
 	}}
 }
 
@@ -260,7 +265,7 @@ func WithGrace(d time.Duration) MutexOption {
 // timeout. Its holder may learn of a loss only after another client has got the lock.
 func WithUnavailableTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		return C.pl_lock_options_set_unavailable_timeout(s.raw, milliseconds(d), e)
+		return C.pl_lock_options_set_unavailable_timeout(s.raw, optionMilliseconds("WithUnavailableTimeout", d), e)
 	}}
 }
 
@@ -273,7 +278,7 @@ func WithUnavailableTimeout(d time.Duration) MutexOption {
 // that is shorter. By then another client may have got the lock.
 func WithHealthCheckInterval(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		return C.pl_lock_options_set_health_check_interval(s.raw, milliseconds(d), e)
+		return C.pl_lock_options_set_health_check_interval(s.raw, optionMilliseconds("WithHealthCheckInterval", d), e)
 	}}
 }
 
@@ -283,7 +288,7 @@ func WithHealthCheckInterval(d time.Duration) MutexOption {
 func WithHoldAtLeast(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.hasPeriod = d > 0
-		return C.pl_lock_options_set_hold_at_least(s.raw, milliseconds(d), e)
+		return C.pl_lock_options_set_hold_at_least(s.raw, optionMilliseconds("WithHoldAtLeast", d), e)
 	}}
 }
 
@@ -306,7 +311,7 @@ func WithHoldAtLeast(d time.Duration) MutexOption {
 func WithHoldAtMost(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.limit.span = d
-		return C.pl_lock_options_set_hold_at_most(s.raw, milliseconds(d), e)
+		return C.pl_lock_options_set_hold_at_most(s.raw, optionMilliseconds("WithHoldAtMost", d), e)
 	}}
 }
 
@@ -362,7 +367,7 @@ func WithFencingClock() MutexOption {
 // ever. The default is 0. All clients that use the lock then need [WithFencingClock].
 func WithFencingExpiry(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		return C.pl_lock_options_set_fencing_expiry(s.raw, milliseconds(d), e)
+		return C.pl_lock_options_set_fencing_expiry(s.raw, optionMilliseconds("WithFencingExpiry", d), e)
 	}}
 }
 
@@ -423,6 +428,27 @@ func WithoutDisclosure() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_disclose(s.raw, false, e)
 	}}
+}
+
+// optionMilliseconds converts the duration of an option for the library, and warns if it is below the library's
+// resolution.
+func optionMilliseconds(option string, d time.Duration) C.int64_t {
+	if 0 < d && d < time.Millisecond {
+		warnOfMissingUnit(option, d)
+	}
+	return milliseconds(d)
+}
+
+// optionsWithoutUnit has the names of the options that warnOfMissingUnit has warned about.
+var optionsWithoutUnit sync.Map
+
+// warnOfMissingUnit warns once for each option. Go accepts a number such as 3600 as a duration, but takes it for
+// nanoseconds, so an option that was meant to last an hour would have almost no effect.
+func warnOfMissingUnit(option string, d time.Duration) {
+	if _, again := optionsWithoutUnit.LoadOrStore(option, true); !again {
+		logging.warn(option + " was given " + d.String() + ", which is rounded up to 1ms; a time.Duration counts " +
+			"nanoseconds, so multiply a plain number by its unit, as in 30*time.Second")
+	}
 }
 
 // milliseconds converts a time for the library. It rounds up, so that a short time does not become 0. For a negative

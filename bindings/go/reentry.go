@@ -117,7 +117,8 @@ func (c *mutexCore) isWriter(mode C.pl_mode) bool {
 // which can wait until the function returns.
 func (c *mutexCore) warnIfNested(ctx context.Context, mode C.pl_mode) {
 	if !c.failsWhenLocked && c.isNested(ctx, mode) {
-		logging.warn("an acquire waits for a lock that the function of its context holds; locks are not reentrant", c.name)
+		const message = "an acquire waits for a lock that the function of its context holds; locks are not reentrant"
+		logging.warn(message, LogField{"channel", c.name})
 	}
 }
 
