@@ -244,6 +244,11 @@ fn limits_of_jobs_are_checked_and_work_in_the_tests_of_an_application() {
 }
 
 #[test]
+fn a_worker_warns_if_its_limits_fall_back_to_localhost() {
+    passes("test_job_server.rb");
+}
+
+#[test]
 fn the_examples_run() {
     passes("test_examples.rb");
 }

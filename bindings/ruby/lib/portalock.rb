@@ -40,6 +40,7 @@ require_relative "portalock/candidate"
 require_relative "portalock/recipes"
 require_relative "portalock/client"
 require_relative "portalock/reported_use"
+require_relative "portalock/jobs/server_check"
 require_relative "portalock/default_client"
 require_relative "portalock/daemon"
 require_relative "portalock/railtie" if defined?(Rails::Railtie)

@@ -32,9 +32,11 @@ module Portalock
 
     # @return [String] the server's URL. The default is PORTALOCK_URL, then REDIS_URL, then Redis's default port on this
     #   host
-    def url
-      [@url, *ENV.values_at("PORTALOCK_URL", "REDIS_URL")].find { |url| !url.to_s.empty? } || "redis://127.0.0.1:6379"
-    end
+    def url = chosen_url || "redis://127.0.0.1:6379"
+
+    # @return [String, nil] the URL from the settings or the environment, if there is one
+    # @api private
+    def chosen_url = [@url, *ENV.values_at("PORTALOCK_URL", "REDIS_URL")].find { |url| !url.to_s.empty? }
 
     # @api private
     def url_set? = !@url.to_s.empty?
@@ -130,6 +132,8 @@ module Portalock
     # The default client may first be used after Process.daemon has changed the working directory. So the relative paths
     # of its password file and TLS files are also tried in the earlier directory.
     def new_client
+      # A startup hook of Sidekiq can use the default client before the check after the last hook has run.
+      ServerCheck.verify
       options = @configuration.client_options
       url = (EnvironmentUrl.under_run(options) unless @configuration.url_set?) || @configuration.url
       url, options = FilePaths.new(@directory_before_daemon).resolve(url, options) if @directory_before_daemon

@@ -28,6 +28,7 @@ module Portalock
     def self.add(limit, inherited, own, job_class)
       warn_of(job_class, format(SYMBOL_KEY, limit.key.inspect)) if limit.key.is_a?(Symbol)
       warn_of(job_class, NO_GROUP) unless limit.group || own.all?(&:group)
+      ServerCheck.limit_declared
       inherited.reject { |other| other.group == limit.group } + own + [limit]
     end
 

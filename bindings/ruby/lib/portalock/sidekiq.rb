@@ -192,6 +192,7 @@ Sidekiq.configure_server do |config|
     config.error_handlers << lambda do |_error, context, _config = nil|
       context[:job].then { |job| Portalock::Parking.abandon(job, job["queue"]) if job.is_a?(Hash) }
     end
+    Portalock::ServerCheck.start(config)
     Portalock::ParkingWatch.start
   end
   config.on(:shutdown) do
