@@ -45,6 +45,23 @@ class DefaultClientTest < PortalockTest
     assert_equal [0, 1], Portalock.synchronize("#{lock_name}-3", permits: 2, take: 2, resizable: true, &:slots)
   end
 
+  def test_a_ttl_is_refused_with_the_options_that_replace_it
+    calls = [-> { Portalock.synchronize("a", ttl: 60) { flunk } }, -> { client.lock("a", ttl: nil) },
+             -> { client.semaphore("a", 2, ttl: 60) }, -> { client.lock_set(%w[a b], ttl: 60) },
+             -> { client.campaign("a", ttl: 60) { flunk } }]
+    calls.each do |call|
+      assert_match(/\Aunknown keyword: :ttl\b.*hold_at_most/, assert_raises(ArgumentError, &call).message)
+    end
+  end
+
+  def test_other_unknown_options_get_the_error_of_ruby
+    reference = ->(known: nil) { known }
+    [{ fenced: true }, { fenced: true, "label" => "a" }].each do |options|
+      expected = assert_raises(ArgumentError) { reference.call(**options) }
+      assert_equal expected.message, assert_raises(ArgumentError) { client.lock("a", **options) }.message
+    end
+  end
+
   def test_one_rescue_means_that_somebody_else_has_the_lock
     held_elsewhere
     errors = [0, 0.05].map do |timeout|

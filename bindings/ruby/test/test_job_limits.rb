@@ -65,6 +65,11 @@ class JobLimitsTest < PortalockTest
     end
   end
 
+  def test_a_limit_with_a_ttl_is_refused_with_the_options_that_replace_it
+    assert_match(/no option ttl\b.*hold_at_most/, assert_raises(ArgumentError) { plain(ttl: 60) }.message)
+    assert_match(/no option ttl\b.*hold_at_most/, assert_raises(ArgumentError) { active(:test, ttl: 60) }.message)
+  end
+
   def test_ordinary_keys_keep_their_names
     names = { nil => "", 7 => "7", "a,{b}" => "a%2C%7Bb%7D", [1, :a] => "1,a", { b: 1, a: 2 } => "a,2,b,1",
               [1, { force: true }] => "1,force,true", Date.new(2026, 1, 2) => "2026-01-02",

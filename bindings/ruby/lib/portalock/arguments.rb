@@ -23,7 +23,9 @@ module Portalock
     ].freeze
     # The texts that are meant to turn a flag on, and so need no warning.
     YES = /\A(true|t|yes|y|on|1)\z/i
-    private_constant :YES
+    TTL_TIP = "A lock needs no TTL, because it is released when its holder dies. Use hold_at_most to limit how long " \
+              "it can be held, or hold_at_least to keep it taken for a minimum time"
+    private_constant :YES, :TTL_TIP
 
     class << self
       # @param seconds [Numeric]
@@ -58,6 +60,15 @@ module Portalock
           Log.once([:flag, name], "#{name} is on, because every String counts as true. Pass true or false")
         end
         value ? true : false
+      end
+
+      # Refuses options that a lock does not have. Users of other lock libraries expect +ttl+, so that one gets a tip.
+      # @param names [Array] the unknown options
+      # @param message [String] the default is Ruby's own message for unknown keywords
+      # @raise [ArgumentError] always
+      def refuse_unknown(names, message = nil)
+        message ||= "unknown keyword#{"s" if names.size > 1}: #{names.map(&:inspect).join(", ")}"
+        raise ArgumentError, names.include?(:ttl) ? "#{message}. #{TTL_TIP}" : message
       end
 
       # @param shared [Boolean]

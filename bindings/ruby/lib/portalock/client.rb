@@ -106,11 +106,13 @@ module Portalock
     # @return [Lock, Object] the lock, or the result of the block
     # @raise [Invalid] an argument is out of range, or the client is closed
     # @raise [TypeError] an argument has a wrong type
+    # @raise [ArgumentError] an option is unknown
     def lock(name, shared: nil, timeout: :default, fail_when_locked: nil, fencing: nil, label: nil,
              disclose: nil, check_interval: nil, unavailable_timeout: nil, health_check_interval: nil,
              session_timeout: nil, grace: nil, hold_at_least: nil, reconnect: nil, fencing_clock: nil,
              fencing_expiry: nil, linger: nil, resizable: nil, take: nil, hold_at_most: nil, leave_early: nil,
-             hold: false, &block)
+             hold: false, **unknown, &block)
+      Arguments.refuse_unknown(unknown.keys) unless unknown.empty?
       raise ArgumentError, "hold: true needs a block" if hold && !block
 
       settings = {
