@@ -111,8 +111,7 @@ class JobServerTest < PortalockTest
 
   def test_a_worker_warns_if_sidekiq_uses_another_host_or_sentinels
     [{ url: "rediss://queue.invalid:6379" }, { host: "localhost.invalid" },
-     { url: "redis://main", sentinels: [{ host: "sentinel.invalid", port: 26_379 }] }].each do |settings|
-      assert warns_with?(settings), settings
-    end
+     { url: "redis://main", name: "main", sentinels: [{ host: "sentinel.invalid", port: 26_379 }] }]
+      .each { |settings| assert warns_with?(settings), settings }
   end
 end
