@@ -101,12 +101,21 @@ host_mirror() {
 
 # debian_mirror SUITE: prints the host's mirror, or Debian's archive for a release that has left the mirrors.
 debian_mirror() {
-    local mirror scratch
+    local mirror scratch said status
     mirror=$(host_mirror) && scratch=$(mktemp -d) || return
-    /usr/lib/apt/apt-helper -qq -o APT::Sandbox::User=root download-file "${mirror%/}/dists/$1/InRelease" "$scratch/release" >&2 ||
-        mirror=http://archive.debian.org/debian
+    said=$(LC_ALL=C /usr/lib/apt/apt-helper -qq -o APT::Sandbox::User=root \
+        download-file "${mirror%/}/dists/$1/InRelease" "$scratch/release" 2>&1)
+    status=$?
     rm -r "$scratch"
-    echo "$mirror"
+    # apt-helper has one exit status for all failures, so only its message tells a missing file from a fault of the mirror.
+    case $status:$said in
+    0:*) echo "$mirror" ;;
+    *"/InRelease  404 "* | *"/InRelease  File not found"*) echo http://archive.debian.org/debian ;;
+    *)
+        printf '%s\n' "$said" "dev: the Debian mirror has failed, so it is unknown whether it has $1" >&2
+        return 1
+        ;;
+    esac
 }
 
 # cousin_packages FOLDER SUITE PACKAGE...: unpacks Debian packages without installing them.

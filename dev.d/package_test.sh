@@ -5,14 +5,15 @@ SYSTEMS=$PACKING/systems
 
 # need_system SUITE-ARCHITECTURE PACKAGE...: installs this Debian in a folder.
 need_system() {
-    local dir=$SYSTEMS/$1 suite=${1%-*} architecture=${1##*-}
+    local dir=$SYSTEMS/$1 suite=${1%-*} architecture=${1##*-} mirror
     [ "$(cat "$dir.has" 2>/dev/null)" != "$*" ] || return 0
     need mmdebstrap mmdebstrap || return
     [ "$architecture" != arm64 ] || need_emulator || return
+    mirror=$(debian_mirror "$suite") || return
     echo "dev: installing Debian $suite for $architecture into $dir"
     as_root rm -rf --one-file-system "$dir" "$dir.has" && mkdir -p "$SYSTEMS" || return
     as_root mmdebstrap --variant=minbase "--architectures=$architecture" \
-        "--include=$(IFS=, && echo "${*:2}")" "$suite" "$dir" "$(debian_mirror "$suite")" &&
+        "--include=$(IFS=, && echo "${*:2}")" "$suite" "$dir" "$mirror" &&
         echo "$*" >"$dir.has"
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::support::fake::{Fake, answer};
 use crate::support::program::{remove_test_variables, root};
 
 /// Runs a script in such a copy, with the functions of `./dev`. Returns whether it has succeeded,
@@ -155,15 +156,47 @@ fn a_user_without_root_gets_one_command_for_all_missing_packages() {
     assert!(!passed && said.ends_with(" one two\n") && said.lines().count() == 1, "{said}");
 }
 
+/// Runs a script on a host whose Debian mirror answers each request with this HTTP status. Without
+/// a status, the mirror closes the connection instead.
+fn run_with_mirror(status: Option<&'static str>, script: &str) -> (bool, String) {
+    let mirror = Fake::talking(move |stream| {
+        if let Some(status) = status {
+            let headers = "Content-Length: 1\r\nConnection: close";
+            answer(&stream, &format!("HTTP/1.1 {status}\r\n{headers}\r\n\r\n."));
+        }
+    });
+    // The path contains 404, which must not be taken for the status.
+    run(&format!(
+        r#"echo 'Acquire::Retries "0"; Acquire::http::Proxy::127.0.0.1 "DIRECT";' >apt.conf
+        export APT_CONFIG=$PWD/apt.conf
+        host_mirror() {{ echo http://{}/404/; }}
+        {script}"#,
+        mirror.address
+    ))
+}
+
 #[test]
 fn a_release_of_debian_that_the_mirror_lacks_comes_from_the_archive() {
-    let (_, said) = run(r#"
-        mkdir -p mirror/dists/new
-        echo release >mirror/dists/new/InRelease
-        host_mirror() { echo "copy:$PWD/mirror/"; }
-        debian_mirror new
-        debian_mirror old 2>/dev/null"#);
-    assert!(said.ends_with("/mirror/\nhttp://archive.debian.org/debian\n"), "{said}");
+    let (passed, said) = run_with_mirror(Some("200 OK"), "debian_mirror new");
+    assert!(passed && said.ends_with("/404/\n"), "{said}");
+    let (passed, said) = run_with_mirror(Some("404 Not Found"), "debian_mirror old");
+    assert!(passed && said.ends_with("http://archive.debian.org/debian\n"), "{said}");
+}
+
+#[test]
+fn a_fault_of_the_debian_mirror_is_reported_and_installs_nothing() {
+    let installation = r#"
+        need() { :; }
+        as_root() { [ "$1" != mmdebstrap ] || echo UNEXPECTED "$@"; }
+        SYSTEMS=$PWD/systems
+        need_system new-amd64"#;
+    for status in [Some("503 Service Unavailable"), Some("403 Forbidden"), None] {
+        for script in ["debian_mirror new", installation] {
+            let (passed, said) = run_with_mirror(status, script);
+            assert!(!passed && said.contains("/404/dists/new/InRelease"), "{status:?}: {said}");
+            assert!(!said.contains("archive.debian.org") && !said.contains("UNEXPECTED"), "{said}");
+        }
+    }
 }
 
 #[test]
