@@ -23,6 +23,7 @@ mod connections;
 mod faults;
 mod grants;
 mod logged;
+mod matched_texts;
 #[cfg(feature = "all-tests")]
 mod pages;
 #[cfg(feature = "all-tests")]

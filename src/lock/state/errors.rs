@@ -25,6 +25,8 @@ pub(crate) fn not_held_error() -> Error {
     Error::new(Status::NotHeld, "the lock is not held")
 }
 
+/// Released bindings depend on this message, so keep its form. The C++ header removes the prefix,
+/// and the gem matches the prefix and looks for the unchanged message of the loss.
 pub(crate) fn lost_error(loss: &Loss) -> Error {
     Error::new(Status::Lost, format!("the lock was lost: {}", loss.message))
 }

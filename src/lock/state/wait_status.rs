@@ -17,11 +17,11 @@ use crate::connection::session::{Obstacle, WaitChange};
 const TELL_SILENCE_AFTER: Duration = Duration::from_secs(30);
 
 /// How a message names the holder if that is in this process, and so may be the very thread that
-/// waits.
+/// waits. Released versions of the gem search error messages for these words, so keep them.
 pub(crate) const THIS_PROCESS: &str = "this process";
 /// Ends an error message if this process holds the lock: the library does not know which thread
-/// does. A binding that does know searches for "locks are not reentrant" to replace this hint, so
-/// keep those words.
+/// does. Released Go and Ruby bindings, which do know, replace what matches
+/// `; [^;]*locks are not reentrant`, so the hint has to keep that form.
 const MAY_BE_NESTED: &str = "; that may be the caller itself, and locks are not reentrant";
 
 /// Why an acquire waits: for other members, for an entry on the server, for a new master's pause,
