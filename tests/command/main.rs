@@ -27,6 +27,8 @@ mod examples;
 mod exclusion;
 mod failover;
 mod gem;
+#[cfg(all(target_os = "linux", not(like_macos)))]
+mod hidden;
 #[cfg(target_os = "linux")]
 mod hold_for_job;
 #[cfg(target_os = "linux")]

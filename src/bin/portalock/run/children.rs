@@ -1,6 +1,6 @@
 //! Follows the lists of children that Linux keeps for each thread in /proc.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Pid;
@@ -11,14 +11,15 @@ use super::proc_files;
 /// faster than they are found.
 const MAX_LISTS: usize = 2_000;
 
-/// The processes below `root`, parents before their children. Returns `None` if the kernel keeps no
-/// lists, or if there are too many.
-pub fn descendants(root: Pid) -> Option<Vec<Pid>> {
+/// The processes below `root`, each with its parent. Returns `None` if the kernel keeps no lists,
+/// or if there are too many.
+///
+/// A process that /proc hides is in its parent's list, but its own lists cannot be read.
+pub fn descendants(root: Pid) -> Option<HashMap<Pid, Pid>> {
     if !Path::new("/proc/thread-self/children").exists() {
         return None;
     }
-    let mut found = Vec::new();
-    let mut seen = HashSet::new();
+    let mut found = HashMap::new();
     let mut last_read: HashMap<Pid, Vec<Pid>> = HashMap::new();
     let mut lists_left = MAX_LISTS;
     let mut parents = vec![root];
@@ -36,9 +37,11 @@ pub fn descendants(root: Pid) -> Option<Vec<Pid>> {
         // the list can skip another one, and the parent may adopt orphans.
         parents.push(parent);
         for &child in &children {
-            if seen.insert(child) && !is_thread(child) {
+            if let Some(known_parent) = found.get_mut(&child) {
+                *known_parent = parent;
+            } else if !is_thread(child) {
                 parents.push(child);
-                found.push(child);
+                found.insert(child, parent);
             }
         }
         *before = children;

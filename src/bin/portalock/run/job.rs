@@ -95,9 +95,11 @@ impl<'a> Job<'a> {
     }
 
     /// Whether the command is still stopped. The guard's report of a stop is out of date if
-    /// portalock was stopped and continued together with the command.
+    /// portalock was stopped and continued together with the command. If /proc does not show the
+    /// command, the report is believed.
     fn is_stopped(&self) -> bool {
-        self.processes.command.and_then(Process::find).is_none_or(|command| command.is_stopped)
+        let command = self.processes.command.and_then(Process::find);
+        command.is_none_or(|command| command.is_stopped || command.is_hidden())
     }
 
     /// Whether the command is gone, even if the guard has yet to report that. Needs /proc.

@@ -1,5 +1,5 @@
-//! Reads /proc. A missing file means that a process has ended, so a passing error must not look
-//! like one: the process would miss a signal.
+//! Reads /proc. A missing file means that a process has ended or is hidden, so a transient error
+//! must not look like one: the process could miss a signal.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,8 @@
 //! Finds all processes below a process in /proc. On other systems than Linux it finds none.
+//!
+//! With the mount option `hidepid`, which systemd's `ProtectProc` sets, /proc hides processes of
+//! other users, and those that are setuid, have file capabilities, or are not dumpable. A hidden
+//! process is still running, and can often be signalled.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -22,6 +26,8 @@ pub fn name_as_guard() {
 
 /// What /proc says of a process at one moment. Zombies are included, because a running process
 /// whose first thread has ended looks like one.
+///
+/// A hidden process counts as running, and as ignoring no signal.
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     pub pid: Pid,
@@ -31,16 +37,37 @@ pub struct Process {
     pub has_exited: bool,
     parent: Option<Pid>,
     group: Option<Pid>,
-    /// The start time, which tells this process from a later one with the same id.
-    start: u64,
+    /// The start time, which tells this process from a later one with the same id. `None` if
+    /// the process is hidden.
+    start: Option<u64>,
     /// One bit for each signal that the process ignores.
     ignored: u64,
     is_guard: bool,
 }
 
 impl Process {
+    /// Returns `None` if there is no such process, or if /proc is not usable.
     pub fn find(pid: Pid) -> Option<Self> {
-        is_usable().then(|| Self::read(pid))?
+        is_usable().then(|| Self::read(pid).or_else(|| Self::hidden(pid, None)))?
+    }
+
+    /// Describes a process without /proc. Returns `None` if there is no such process.
+    fn hidden(pid: Pid, parent: Option<Pid>) -> Option<Self> {
+        let raw = pid.as_raw_nonzero().get();
+        // SAFETY: plain system calls. rustix's wrappers do not allow for the result 0, which stands
+        // for a group or a session that was created in another pid namespace.
+        let [group, session] = unsafe { [libc::getpgid(raw), libc::getsid(raw)] };
+        (group >= 0 && session >= 0).then(|| Self {
+            pid,
+            session: Pid::from_raw(session),
+            is_stopped: false,
+            has_exited: false,
+            parent,
+            group: Pid::from_raw(group),
+            start: None,
+            ignored: 0,
+            is_guard: false,
+        })
     }
 
     fn read(pid: Pid) -> Option<Self> {
@@ -61,18 +88,25 @@ impl Process {
             parent: pid_at(1),
             group: pid_at(2),
             session: pid_at(3),
-            start: number(19)?,
+            start: Some(number(19)?),
             ignored: number(30)?,
             is_guard: name == GUARD,
         })
     }
 
-    fn id(&self) -> (Pid, u64) {
-        (self.pid, self.start)
+    pub fn is_hidden(&self) -> bool {
+        self.start.is_none()
+    }
+
+    /// Whether both describe the same process. It may be hidden in only one of them, because `exec`
+    /// can change that.
+    fn is_same_as(&self, other: &Self) -> bool {
+        self.pid == other.pid
+            && (self.start == other.start || self.is_hidden() || other.is_hidden())
     }
 
     pub fn exists(&self) -> bool {
-        Self::read(self.pid).is_some_and(|now| now.id() == self.id())
+        Self::find(self.pid).is_some_and(|now| now.is_same_as(self))
     }
 
     /// Whether there is such a process group, and this process is in it.
@@ -101,7 +135,7 @@ impl Process {
 #[derive(Clone, Debug)]
 pub struct Tree {
     root: Pid,
-    left_out: Vec<(Pid, u64)>,
+    left_out: Vec<Process>,
 }
 
 impl Tree {
@@ -112,7 +146,7 @@ impl Tree {
     /// Excludes the processes that are in the tree at this moment, and all their descendants, from
     /// later searches.
     pub fn leave_out_present(&mut self) {
-        self.left_out = self.all().iter().map(Process::id).collect();
+        self.left_out = self.all();
     }
 
     /// All processes, parents before their children.
@@ -133,7 +167,10 @@ impl Tree {
         // SIGSTOP reaches it.
         loop {
             let before = stopped.len();
-            let new = self.all().into_iter().filter(|one| !one.is_stopped && seen.insert(one.id()));
+            let new = self
+                .all()
+                .into_iter()
+                .filter(|one| !one.is_stopped && seen.insert((one.pid, one.start)));
             stopped.extend(new.filter(|one| kill_process(one.pid, Signal::STOP).is_ok()));
             if stopped.len() == before {
                 return stopped;
@@ -144,7 +181,7 @@ impl Tree {
     fn walk(&self, is_wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
         let mut children: HashMap<_, Vec<_>> = HashMap::new();
         for one in candidates(self.root) {
-            if is_wanted(&one) && !self.left_out.contains(&one.id()) {
+            if is_wanted(&one) && !self.left_out.iter().any(|other| other.is_same_as(&one)) {
                 children.entry(one.parent).or_default().push(one);
             }
         }
@@ -168,10 +205,18 @@ fn candidates(root: Pid) -> Vec<Process> {
     if !is_usable() {
         return Vec::new();
     }
-    match descendants(root) {
-        Some(ids) => ids.into_iter().filter_map(Process::read).collect(),
-        None => every_id().filter_map(Process::read).collect(),
+    let Some(listed) = descendants(root) else {
+        return every_id().filter_map(Process::read).collect();
+    };
+    let describe =
+        |(&pid, &parent)| Process::read(pid).or_else(|| Process::hidden(pid, Some(parent)));
+    let mut found: Vec<_> = listed.iter().filter_map(describe).collect();
+    // The children of a hidden process are in no readable list, but the visible ones name it as
+    // their parent.
+    if found.iter().any(Process::is_hidden) {
+        found.extend(every_id().filter(|id| !listed.contains_key(id)).filter_map(Process::read));
     }
+    found
 }
 
 fn every_id() -> impl Iterator<Item = Pid> {
@@ -198,7 +243,7 @@ mod tests {
             let one =
                 Process::parse(Pid::INIT, &[b"1 (", name, rest].concat()).expect("no process");
             assert_eq!([one.parent, one.group, one.session], [4, 5, 6].map(Pid::from_raw));
-            assert_eq!((one.start, one.is_stopped), (777, true));
+            assert_eq!((one.start, one.is_stopped), (Some(777), true));
             assert!(one.ignores(Signal::INT) && !one.ignores(Signal::HUP));
         }
         assert!(Process::parse(Pid::INIT, b"").is_none());
