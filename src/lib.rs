@@ -49,6 +49,8 @@ pub use base::passing::{retry_at_once, retry_when_ready};
 #[doc(hidden)]
 pub use base::pem_source::may_be_secret;
 #[doc(hidden)]
+pub use base::spelling::check_name_argument;
+#[doc(hidden)]
 pub use doctor::TimeLimit;
 pub use doctor::{Finding, Severity};
 pub use observe::{

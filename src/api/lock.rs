@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
 use crate::base::options::{MAX_SPAN, Wait};
+use crate::base::spelling;
 use crate::lock::driver::{
     AcquiredCallback, Handle, LingeringLocks, Lockable, LostCallback, Operation, StartedOperations,
     Tally, WaitReason,
@@ -43,13 +44,7 @@ impl fmt::Debug for Lock {
 impl Lock {
     pub(crate) fn new(core: Arc<dyn Lockable>, lingering: &Arc<LingeringLocks>) -> Self {
         let channel = &*core.handle().name;
-        if channel.ends_with('\r') {
-            log::warn!(
-                target: "portalock::setup", channel;
-                "the name ends in a carriage return, so it is a different lock from the name without it: check for \
-                 Windows line endings"
-            );
-        }
+        spelling::check_name(channel);
         let timeouts = core.handle().options.timeouts();
         if timeouts.believed_for().is_none_or(|believed| believed > timeouts.reap_after()) {
             warn_once!(channel; "with these options a holder that is cut off may find out only after the next \

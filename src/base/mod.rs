@@ -26,6 +26,7 @@ pub(crate) mod pem_source;
 pub(crate) mod pruning;
 mod pthread;
 pub(crate) mod random;
+pub(crate) mod spelling;
 pub(crate) mod stats;
 pub(crate) mod threads;
 pub(crate) mod unix_time;

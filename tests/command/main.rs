@@ -58,6 +58,7 @@ mod search;
 mod secrets;
 mod setup;
 mod signals;
+mod spelling;
 mod stuck;
 #[cfg(target_os = "linux")]
 mod systemd;

@@ -98,15 +98,6 @@ fn a_held_lock_gives_the_conflict_status_without_output() {
 }
 
 #[test]
-fn a_name_that_ends_in_a_carriage_return_is_kept_with_a_warning() {
-    let server = Server::start();
-    let holder = crate::support::locks::lone_lock(&server.url(), "x");
-    holder.acquire(portalock::Wait::Default).unwrap();
-    let ended = portalock(&server).args(&["run", "-n", "x\r", "true"]).run();
-    assert_eq!((ended.code(), ended.err.matches("carriage return").count()), (0, 1), "{ended:?}");
-}
-
-#[test]
 fn readers_run_together_and_a_writer_runs_alone() {
     let server = Server::start();
     let reader = portalock(&server).args(&["run", "-s", "x", "-c", "echo in; sleep 60"]).start();

@@ -149,6 +149,23 @@ pub enum Command {
     Doctor(Doctor),
 }
 
+impl Command {
+    /// The lock names on the command line.
+    pub fn names(&self) -> Vec<&String> {
+        match self {
+            Self::Run(run) => run.names().collect(),
+            Self::Holders(Holders { names, .. }) => names.iter().collect(),
+            Self::List(_) => Vec::new(),
+            Self::Leader(Leader { name, .. })
+            | Self::Wait(Wait { name, .. })
+            | Self::Evict(Evict { name, .. }) => vec![name],
+            Self::Reap(Reap { name, .. }) | Self::Doctor(Doctor { lock: name, .. }) => {
+                name.iter().collect()
+            }
+        }
+    }
+}
+
 /// The arguments of `portalock run`. The help keeps the order of the fields, so the everyday
 /// options come first.
 #[derive(Debug, Args)]

@@ -58,9 +58,15 @@ fn main() {
 fn perform(arguments: &Arguments) -> Outcome {
     logging::start();
     let url = server::url(arguments)?;
-    // The client is never dropped: the process exits after the subcommand, and the system closes
-    // the connections.
-    let client = || server::client(&url, arguments).map(ManuallyDrop::new);
+    let client = || {
+        // Warn here and no earlier, because `run` has to fork before the first message.
+        for name in arguments.command.names() {
+            portalock::check_name_argument(name);
+        }
+        // The client is never dropped: the process exits after the subcommand, and the system
+        // closes the connections.
+        server::client(&url, arguments).map(ManuallyDrop::new)
+    };
     match &arguments.command {
         Command::Run(run) => {
             let start_guard =

@@ -117,3 +117,22 @@ fn a_prefix_stands_before_every_name_of_its_client() {
     assert_eq!(staging.holders(holder.name(), LONG).unwrap().len(), 1);
     assert_eq!(status(staging.holders("", LONG)), Status::Invalid);
 }
+
+/// A program's names may come from user data, so only a final carriage return is suspicious there.
+#[test]
+fn a_program_is_warned_once_of_a_quoted_prefix_and_of_a_final_carriage_return() {
+    crate::support::process::alone(|| {
+        crate::logged::begin();
+        for _ in 0..2 {
+            let mut options = portalock::ClientOptions::new();
+            options.prefix("'staging:'").unwrap();
+            let client = portalock::Client::new("memory://spelling", options).unwrap();
+            for name in ["jobs\r", " jobs", "'jobs'", "./jobs", "jobs\n"] {
+                lock(&client, name);
+            }
+        }
+        for text in ["the prefix ", "the name ", "carriage return"] {
+            assert_eq!(crate::logged::levels_of(text), [log::Level::Warn], "{text}");
+        }
+    });
+}
