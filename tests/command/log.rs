@@ -101,3 +101,37 @@ fn the_trace_escapes_what_a_peer_has_sent() {
     let is_escaped = || holder.err().contains(r#"Name("a\u{1b}[2J\nb")"#);
     assert!(wait_until(LONG, is_escaped), "{}", holder.err());
 }
+
+/// The log of a run that has a setup warning: its name ends in a carriage return.
+fn log_with_a_warning(server: &Server, level: &str) -> String {
+    let ended = logged(server, level, "x\r true").run();
+    assert_eq!(ended.code(), 0, "{ended:?}");
+    ended.err
+}
+
+#[test]
+fn an_empty_or_misspelt_level_does_not_hide_warnings() {
+    let server = Server::start();
+    let misspelt = ["warning", "\"info\"", "true", "verbose", "portalock=warning", "/dev/stderr"];
+    for (levels, complaints) in [(&["", " "][..], 0), (&misspelt, 1)] {
+        for level in levels {
+            let log = log_with_a_warning(&server, level);
+            assert!(log.contains("carriage return"), "{level}: {log}");
+            assert_eq!(log.matches("PORTALOCK_LOG").count(), complaints, "{level}: {log}");
+            assert_eq!(log.lines().count(), 1 + complaints, "{level}: {log}");
+        }
+    }
+}
+
+#[test]
+fn a_filter_selects_lines_and_the_words_for_off_select_none() {
+    let server = Server::start();
+    for level in ["off", "OFF", "none", "0", "false", "False", "error", "portalock=off", "/lost"] {
+        assert_eq!(log_with_a_warning(&server, level), "", "{level}");
+    }
+    for level in ["INFO ", "portalock", "portalock::lock", "other,portalock=info", "info/acquired"]
+    {
+        let log = log_with_a_warning(&server, level);
+        assert!(log.contains(" state=held") && !log.contains("PORTALOCK_LOG"), "{level}: {log}");
+    }
+}

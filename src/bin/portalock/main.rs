@@ -60,6 +60,7 @@ fn perform(arguments: &Arguments) -> Outcome {
     let url = server::url(arguments)?;
     let client = || {
         // Warn here and no earlier, because `run` has to fork before the first message.
+        logging::warn_of_ignored_setting();
         for name in arguments.command.names() {
             portalock::check_name_argument(name);
         }
