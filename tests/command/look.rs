@@ -273,3 +273,14 @@ fn every_command_reports_a_plain_subscriber() {
     let ended = portalock(&server).args(&["reap", "x"]).run();
     assert_eq!((ended.code(), ended.err.as_str()), (0, ""), "{ended:?}");
 }
+
+#[test]
+fn a_configured_time_is_shown_with_its_fraction_of_a_second() {
+    let server = Server::start();
+    let _holder = holder(&server, &["--session-timeout", "64", "--grace", "0.5"]);
+    let table = portalock(&server).args(&["holders", "x"]).run().out;
+    assert!(table.contains(" 1m 4.5s "), "{table}");
+    let ended = portalock(&server).args(&["run", "-v", "--once-per=2.5", "--with=b", "a", "true"]);
+    let said = ended.run().err;
+    assert!(said.contains(" for 2.5s"), "{said}");
+}

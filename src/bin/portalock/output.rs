@@ -114,19 +114,40 @@ pub fn quote(name: &str) -> String {
     format!("\"{}\"", plain(name))
 }
 
-/// A time as text: in milliseconds if it is shorter than a second, otherwise in whole seconds.
+/// A time as text, exact to the millisecond: `250ms`, `4.5s` or `1m 4.5s`.
 pub fn span(span: Duration) -> String {
-    let kept = if span < Duration::from_secs(1) {
-        Duration::from_millis(span.as_millis().try_into().unwrap_or_default())
-    } else {
-        Duration::from_secs(span.as_secs())
-    };
-    humantime::format_duration(kept).to_string()
+    let text = |seconds| humantime::format_duration(Duration::from_secs(seconds)).to_string();
+    let seconds = span.as_secs();
+    let millis = span.subsec_millis();
+    if millis == 0 {
+        return text(seconds);
+    }
+    let rest = f64::from((seconds % 60) as u32 * 1_000 + millis) / 1e3;
+    match seconds {
+        0 => format!("{millis}ms"),
+        1..60 => format!("{rest}s"),
+        _ => format!("{} {rest}s", text(seconds - seconds % 60)),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_keeps_its_milliseconds() {
+        for (millis, text) in [
+            (0, "0s"),
+            (250, "250ms"),
+            (1_001, "1.001s"),
+            (4_500, "4.5s"),
+            (20_000, "20s"),
+            (60_250, "1m 0.25s"),
+            (3_600_000, "1h"),
+        ] {
+            assert_eq!(span(Duration::from_millis(millis)), text);
+        }
+    }
 
     #[test]
     fn control_characters_are_replaced() {

@@ -149,6 +149,8 @@ fn line_of(ReapedConnection { connection, locks, silence }: &ReapedConnection) -
         all => format!(" and {} more", all - 1),
     };
     let address = plain(&connection.address);
-    let silence = span(*silence);
+    // Scripts read this line, and expect a whole number before the unit.
+    let seconds = Duration::from_secs(silence.as_secs());
+    let silence = span(if seconds.is_zero() { *silence } else { seconds });
     format!("ended {address} (id {}), silent for {silence} at {first}{others}\n", connection.client)
 }
