@@ -1,5 +1,7 @@
 //! The errors of an ordinary set-up name their causes.
 
+use std::os::unix::fs::PermissionsExt;
+
 use crate::portalock;
 use crate::support::Server;
 use crate::support::sentinel::Estate;
@@ -48,5 +50,71 @@ fn the_missing_channel_rule_can_be_copied_from_the_error() {
         assert!(refused.err.contains(rule) || refused.out.contains(rule), "{refused:?}");
         server.run_acl(&["ACL", "SETUSER", "ann", rule]);
         assert!(run(words).code() < refused.code(), "{words:?}");
+    }
+}
+
+#[test]
+fn a_script_that_exists_but_cannot_start_is_explained() {
+    let server = Server::start();
+    let folder = tempfile::tempdir().unwrap();
+    for (text, cause) in [
+        ("#!/bin/sh\r\ntrue\r\n", "Windows line endings"),
+        ("#! /no/such/shell -e\ntrue\n", "\"/no/such/shell\""),
+    ] {
+        let script = folder.path().join("my job");
+        std::fs::write(&script, text).unwrap();
+        std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755)).unwrap();
+        for program in [script.to_str().unwrap(), "my job"] {
+            let mut run = portalock(&server).args(&["run", "x", program]);
+            run.env("PATH", folder.path().to_str().unwrap());
+            let ended = run.run();
+            assert!(ended.code() == 127 && ended.err.contains(cause), "{ended:?}");
+        }
+    }
+}
+
+#[test]
+fn shell_syntax_in_place_of_a_program_is_explained_without_its_secrets() {
+    let server = Server::start();
+    for (words, tip) in [
+        (&["RAILS_ENV=production", "true"][..], Some("env RAILS_ENV=")),
+        (&["PGPASSWORD=hunter2", "true"], Some("env PGPASSWORD=")),
+        (&["PGPASSWORD=hunter2 true"], Some(" -c ")),
+        (&["echo one"], Some(" -c ")),
+        (&["true&&true"], Some(" -c ")),
+        (&["true\r"], Some("Windows line endings")),
+        (&["no-such-program"], None),
+        (&["./a=b", "one two"], None),
+    ] {
+        let ended = portalock(&server).args(&["run", "x"]).args(words).run();
+        assert!(ended.code() == 127 && !ended.err.contains("hunter2"), "{ended:?}");
+        match tip {
+            Some(tip) => assert!(ended.err.contains(tip), "{ended:?}"),
+            None => assert!(ended.err.ends_with("(os error 2)\n"), "{ended:?}"),
+        }
+    }
+}
+
+#[test]
+fn the_habits_of_other_tools_get_a_tip() {
+    const RUN: &str = "portalock run [OPTIONS] NAME";
+    let server = Server::start();
+    for (line, tip) in [
+        ("run --ttl 30 x true", "--hold-at-most"),
+        ("run x --ttl=30 true", "--hold-at-most"),
+        ("unlock x", "portalock evict"),
+        ("status", "portalock list"),
+        ("status x", "portalock holders"),
+        ("/tmp/job.lock true", RUN),
+        ("-n job npm run build", RUN),
+        ("--prefix app: -w 5 job -c true", RUN),
+    ] {
+        let ended = portalock(&server).args(&Vec::from_iter(line.split(' '))).run();
+        assert!(ended.code() == 64 && ended.err.contains(tip), "{line}: {ended:?}");
+        assert_eq!(ended.err.matches("tip:").count(), 1, "{line}: {ended:?}");
+    }
+    for line in ["holders -v x", "lsit", "--bogus x true"] {
+        let ended = portalock(&server).args(&Vec::from_iter(line.split(' '))).run();
+        assert!(ended.code() == 64 && !ended.err.contains(RUN), "{line}: {ended:?}");
     }
 }

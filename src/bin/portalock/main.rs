@@ -26,6 +26,7 @@ mod service;
 mod signals;
 mod table;
 mod threads;
+mod tips;
 mod voice;
 mod wait;
 
@@ -33,7 +34,7 @@ use std::io::Write;
 use std::mem::ManuallyDrop;
 
 use clap::Parser;
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::{ContextValue, ErrorKind};
 
 use arguments::{Arguments, Command};
 use failure::Outcome;
@@ -100,20 +101,11 @@ fn refuse(error: clap::Error) -> u8 {
         // This error shows only the help. It repeats none of the user's arguments, so it cannot
         // contain a password.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => error.render().to_string(),
-        _ => format!("portalock: {}", without_secrets(with_suggestion(error)).render()),
+        _ => format!("portalock: {}", without_secrets(tips::add_to(error)).render()),
     };
     // An error here changes nothing: the exit status reports the wrong usage.
     let _ = std::io::stderr().lock().write_all(output::escaped(&text).as_bytes());
     exit::USAGE
-}
-
-/// Suggests `evict` for `release`. clap suggests only names that are spelled alike.
-fn with_suggestion(mut error: clap::Error) -> clap::Error {
-    let word = |text: &str| ContextValue::String(text.to_owned());
-    if error.get(ContextKind::InvalidSubcommand) == Some(&word("release")) {
-        error.insert(ContextKind::SuggestedSubcommand, word("evict"));
-    }
-    error
 }
 
 /// Returns the error with stars in place of each argument that may be a secret.

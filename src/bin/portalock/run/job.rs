@@ -12,7 +12,7 @@ use rustix::process::{Signal, getpid, kill_process};
 use super::guard::{Gone, Guard, Order, Report};
 use super::orphans;
 use super::processes::Processes;
-use super::spawn::words;
+use super::start_failure;
 use super::tree::{LOOK_EVERY, Process, Tree};
 use crate::arguments::Run;
 use crate::exit;
@@ -55,8 +55,10 @@ impl<'a> Job<'a> {
                     return Ok(Self { guard, processes, is_empty: false, signal_command_only });
                 }
                 Ok(Some(Report::Failed(error))) => {
-                    let program = words(arguments).get_program().to_string_lossy().into_owned();
-                    return Err(cannot_run(&program, &io::Error::from_raw_os_error(error)));
+                    return Err(start_failure::explain(
+                        arguments,
+                        &io::Error::from_raw_os_error(error),
+                    ));
                 }
                 Ok(_) => {
                     guard.keep_running();
@@ -235,14 +237,6 @@ fn kill_adopted(guard: &Guard) {
         }
         std::thread::sleep(LOOK_EVERY);
     }
-}
-
-fn cannot_run(program: &str, error: &io::Error) -> Failure {
-    let code = match error.kind() {
-        io::ErrorKind::NotFound => exit::NOT_FOUND,
-        _ => exit::NOT_EXECUTABLE,
-    };
-    Failure::of_system(error, code, &format!("cannot run {program}"))
 }
 
 /// The exit status of a command as shells report it: 128 + n if signal n has ended it.

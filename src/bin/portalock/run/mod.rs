@@ -15,6 +15,7 @@ mod processes;
 mod release;
 mod silence;
 mod spawn;
+mod start_failure;
 mod time_limit;
 mod tree;
 mod waiting;
