@@ -15,7 +15,8 @@ const MIN_FREE: u64 = 8;
 
 /// Judges a single server.
 pub(super) fn judge(seen: &ServerInfo) -> Vec<Finding> {
-    let mut found = vec![server(seen), protocol(seen), role(seen), mode(seen)];
+    let server = miscounts(seen).unwrap_or_else(|| server(seen));
+    let mut found = vec![server, protocol(seen), role(seen), mode(seen)];
     found.extend(hidden_role(seen));
     found.extend(seen.may_hide_shards.then(of_hidden_shards));
     found.extend(common(seen));
@@ -104,7 +105,8 @@ fn told<'a>(seen: &'a ServerInfo, hello: &str, info: &str) -> Option<&'a str> {
     seen.hello.get(hello).or_else(of_info).map(String::as_str)
 }
 
-fn server(seen: &ServerInfo) -> Finding {
+/// The name and the version of the server's product.
+fn product(seen: &ServerInfo) -> (&str, &str) {
     let info =
         |key: &str| seen.info.as_ref().ok().and_then(|info| info.get(key)).map(String::as_str);
     let others = ["valkey", "redict", "dragonfly", "garnet", "kvrocks"];
@@ -119,15 +121,29 @@ fn server(seen: &ServerInfo) -> Finding {
         let name = told(seen, "server", "server_name").unwrap_or(unnamed);
         (name, told(seen, "version", "redis_version").unwrap_or("unknown"))
     });
-    let name = if seen.is_keydb { "keydb" } else { name };
-    let found = format!("{name} {version}");
-    let major: u32 = version.split('.').next().and_then(|part| part.parse().ok()).unwrap_or(0);
-    if name == "valkey" && major >= 9 {
+    (if seen.is_keydb { "keydb" } else { name }, version)
+}
+
+/// The finding for a server whose `PUBSUB NUMSUB` can be wrong. It does not apply to a cluster URL,
+/// whose clients count with `PUBSUB SHARDNUMSUB`.
+///
+/// Valkey 9.0 and 9.1 read the size of a `hashtable` as if it were a `dict`. In later versions the
+/// two are the same type: <https://github.com/valkey-io/valkey/pull/3366>.
+fn miscounts(seen: &ServerInfo) -> Option<Finding> {
+    let (name, version) = product(seen);
+    (name == "valkey" && (version.starts_with("9.0.") || version.starts_with("9.1."))).then(|| {
         let why = "with some numbers of clients (8, 15, 16, 29) its PUBSUB NUMSUB is far too high: after a holder \
                    is killed, a waiter may get the lock a second late, and readers on older portalock releases can \
                    get the lock while a writer holds it";
-        return Finding::warning("server", found, why, "use Valkey 8 or Redis");
-    }
+        let fix = "use Redis, or a version of Valkey other than 9.0 and 9.1";
+        Finding::warning("server", format!("{name} {version}"), why, fix)
+    })
+}
+
+fn server(seen: &ServerInfo) -> Finding {
+    let (name, version) = product(seen);
+    let found = format!("{name} {version}");
+    let major: u32 = version.split('.').next().and_then(|part| part.parse().ok()).unwrap_or(0);
     // `./dev cousins` runs the tests on Valkey and Redict. Both are forks of Redis 7.2, so none of
     // their versions is too old.
     if ["valkey", "redict"].contains(&name) {
@@ -435,13 +451,29 @@ mod tests {
             info.insert("server_mode".to_owned(), mode);
         });
         assert_eq!(of_valkey, []);
-        assert_eq!(with_info("valkey_version", "9.1.2"), only("server", Warning));
         assert_eq!(hello("server", "garnet"), only("server", Danger));
         assert_eq!(with_info("garnet_version", "1.1.0"), only("server", Danger));
         assert_eq!(with(|seen| seen.is_keydb = true), only("server", Warning));
         assert_eq!(with_info("dragonfly_version", "df-v1.20"), only("server", Warning));
         // INFO has the fields that HELLO leaves out.
         assert_eq!(with(|seen| seen.hello.retain(|key, _| key == "proto")), []);
+    }
+
+    #[test]
+    fn only_valkey_9_0_and_9_1_outside_a_cluster_are_blamed_for_wrong_counts() {
+        for (version, is_blamed) in [
+            ("9.0.3", true),
+            ("9.1.2", true),
+            ("9.2.0", false),
+            ("9.10.0", false),
+            ("10.0.0", false),
+        ] {
+            let mut seen = seen();
+            seen.info.as_mut().unwrap().insert("valkey_version".into(), version.into());
+            let wanted = if is_blamed { only("server", Severity::Warning) } else { vec![] };
+            assert_eq!(problems(&seen), wanted, "{version}");
+            assert!(judge_node(&seen).iter().all(|finding| finding.severity == Severity::Fine));
+        }
     }
 
     #[test]

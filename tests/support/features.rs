@@ -65,7 +65,7 @@ pub enum Feature {
     DatabaseRules,
     /// A server without free memory accepts `SUBSCRIBE`. Redis 8.8 does not.
     SubscribeWhenFull,
-    /// `PUBSUB NUMSUB` is always right. That of Valkey 9 is not.
+    /// `PUBSUB NUMSUB` is always right. That of Valkey 9.0 and 9.1 is not.
     TrueCounts,
     /// A fault of Valkey 9: with some settings it garbles what a RESP3 connection publishes to
     /// itself.
@@ -112,7 +112,8 @@ impl Feature {
             }
             // A trial could miss a wrong count, and the doctor goes by the version, too.
             Self::TrueCounts => {
-                !server.run::<String>(&["INFO", "server"]).contains("valkey_version:9.")
+                let info = server.run::<String>(&["INFO", "server"]);
+                !info.contains("valkey_version:9.0.") && !info.contains("valkey_version:9.1.")
             }
         }
     }
