@@ -46,9 +46,10 @@ pub(crate) fn ask(
     seen.is_keydb = is_keydb(connection)?;
     for _ in 0..ROUND_TRIPS {
         let asked = Instant::now();
-        // A refused `PING` measures the round trip just as well, so the reply is not checked.
-        question(connection, &["PING"])?;
+        // A refused `PING` measures the round trip just as well.
+        let reply = question(connection, &["PING"])?;
         seen.trips.push(asked.elapsed());
+        seen.is_loading = reply.reason() == Some(Reason::Loading);
     }
     if !connection.server().is_node() && seen.hello.get("mode").is_none_or(|mode| mode == "cluster")
     {

@@ -36,6 +36,7 @@ pub(super) fn judge_node(seen: &ServerInfo) -> Vec<Finding> {
 fn common(seen: &ServerInfo) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(round_trips(&seen.trips));
+    found.extend(seen.is_loading.then(loading));
     found.extend(seen.no_writes.as_deref().map(no_writes));
     match &seen.info {
         Ok(info) => {
@@ -65,6 +66,17 @@ fn of_hidden_shards() -> Finding {
         "if it has several shards, a reader can hold a lock beside a writer",
         "add sharding_proxy=yes and a prefix with a hash tag, such as prefix={locks}, to the URL of \
          all clients at once",
+    )
+}
+
+/// This is unclear and no warning, because it passes by itself, and hides other problems meanwhile.
+fn loading() -> Finding {
+    Finding::unclear(
+        "loading",
+        "the server is still loading its data",
+        "plain locks work, but until the data is loaded, acquires fail with the options hold_at_least (--once-per, \
+         --hold-at-least), fencing (--fence-env, --fence-clock) and reconnect",
+        "wait until INFO persistence shows loading:0, and run the doctor again",
     )
 }
 
@@ -388,6 +400,7 @@ mod tests {
             memory: Map::new(),
             is_keydb: false,
             trips: vec![Duration::from_micros(90); 15],
+            is_loading: false,
             no_writes: None,
             is_only_node: false,
             role_needs: None,

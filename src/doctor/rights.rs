@@ -173,10 +173,13 @@ impl Right {
                 return Some(Finding::unclear(rule, found, self.purpose(), fix));
             }
             Permission::NoName if !named => {
-                let found = "this user has this permission only for some names";
-                let why = "this user can use some locks, but not others";
-                let fix = "check a lock by its name: portalock doctor --lock NAME";
-                return Some(Finding::unclear(rule, found, why, fix));
+                let found = "this user may run the command, but not with the doctor's test name";
+                let why = "this user has the permission only for the names that its ACL rules match, and it may have no \
+                           such rule";
+                let fix = format!(
+                    "check a lock by its name: portalock doctor --lock NAME; each lock needs a rule such as {name}"
+                );
+                return Some(Finding::unclear(rule, found, why, &fix));
             }
             Permission::NoCommand => {
                 let mut fix = format!("ACL SETUSER … {rule}");

@@ -49,6 +49,11 @@ fn judge(answers: &[Reply]) -> Finding {
             let fix = "name a lock with --lock, or run the doctor as a user with wider patterns";
             return Finding::unclear(NAME, found, "the server may refuse the scripts", fix);
         }
+        if refusal.reason == Reason::Loading {
+            let found = "the doctor cannot test the scripts while the server is loading its data";
+            let fix = "run the doctor again when the server has loaded its data";
+            return Finding::unclear(NAME, found, "the server may refuse the scripts", fix);
+        }
         let found = match refusal.split_command() {
             (reply, None) => format!("the server refuses the scripts: {reply}"),
             (reply, Some(command)) => {

@@ -18,6 +18,8 @@ pub(super) struct ServerInfo {
     pub(super) is_keydb: bool,
     /// The times of some round trips.
     pub(super) trips: Vec<Duration>,
+    /// Whether the server is still loading its data after a start.
+    pub(super) is_loading: bool,
     /// Why the server refuses writes now. `None` if it does not, or if that is not known.
     pub(super) no_writes: Option<String>,
     /// For a node of a cluster: whether all clients use this one node, because the URL pins it or
@@ -41,6 +43,7 @@ impl ServerInfo {
             memory: Map::new(),
             is_keydb: false,
             trips: Vec::new(),
+            is_loading: false,
             no_writes: None,
             is_only_node: false,
             may_hide_shards: false,

@@ -102,6 +102,29 @@ fn a_refused_question_is_reported_as_unclear() {
 }
 
 #[test]
+fn a_user_without_channels_is_not_told_that_some_locks_work() {
+    needs!(ChannelRules);
+    let server = Server::start();
+    server.run_acl(&["ACL", "SETUSER", "app", "on", ">secret", "resetchannels", "~*", "+@all"]);
+    let ended = doctor(&format!("redis://app:secret@127.0.0.1:{}", server.port()), &[]).run();
+    assert!(ended.out.contains("unclear  +subscribe: "), "{ended:?}");
+    assert!(ended.out.contains("&NAME*") && !ended.out.contains("can use some"), "{ended:?}");
+}
+
+#[test]
+fn a_server_that_is_loading_its_data_is_unclear() {
+    needs!(SlowLoading);
+    let mut server = Server::with(&[]);
+    server.save_for_loading(120);
+    server.begin_loading();
+    assert_findings(&server.url(), &["--lock", "report"], 2, &[("loading", "unclear")]);
+    let ended = doctor(&server.url(), &["--reconnect", "--json"]).run();
+    assert!(ended.out.contains("--once-per") && ended.code() != 3, "{ended:?}");
+    server.finish_loading();
+    assert_findings(&server.url(), &["--lock", "report"], 0, &[]);
+}
+
+#[test]
 fn an_unreachable_server_is_an_error_and_no_finding() {
     let ended = doctor("unix:///nowhere/redis.sock", &[]).run();
     assert_eq!((ended.code(), ended.out.as_str()), (69, ""), "{ended:?}");
