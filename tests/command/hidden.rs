@@ -71,14 +71,14 @@ fn a_hidden_daemon_and_its_worker_end_with_the_run() {
 #[test]
 fn a_hidden_command_and_its_worker_are_suspended_and_resumed_with_the_run() {
     let server = Server::start();
-    let words = ["--session-timeout=4", "--grace=1", "--on-lost=term", "x"];
+    let words = ["--session-timeout=4", "--grace=1", "x"];
     let Some(job) = start(&server, &words) else { return };
     job.run.signal(libc::SIGSTOP);
     assert!(wait_until(LONG, || is_stopped(job.hidden) && is_stopped(job.worker)));
-    job.run.signal(libc::SIGTERM);
     job.run.signal(libc::SIGCONT);
-    await_end(job.hidden);
-    await_end(job.worker);
+    assert!(wait_until(LONG, || !is_stopped(job.hidden) && !is_stopped(job.worker)));
+    job.run.signal(libc::SIGTERM);
+    assert_eq!(job.run.wait().code(), 128 + libc::SIGTERM);
 }
 
 /// A service manager signals portalock too, so the job would get the signal twice.
