@@ -69,13 +69,14 @@ fn of_hidden_shards() -> Finding {
     )
 }
 
-/// This is unclear and no warning, because it passes by itself, and hides other problems meanwhile.
+/// Loading ends by itself, so it is not a warning. It is unclear, because the server meanwhile
+/// refuses the commands that would reveal other problems.
 fn loading() -> Finding {
     Finding::unclear(
         "loading",
         "the server is still loading its data",
-        "plain locks work, but until the data is loaded, acquires fail with the options hold_at_least (--once-per, \
-         --hold-at-least), fencing (--fence-env, --fence-clock) and reconnect",
+        "plain locks work, but until the data is loaded, no lock can be acquired with the options hold_at_least \
+         (--once-per, --hold-at-least), fencing (--fence-env, --fence-clock) or reconnect",
         "wait until INFO persistence shows loading:0, and run the doctor again",
     )
 }

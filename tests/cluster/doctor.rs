@@ -11,7 +11,7 @@ use crate::{LONG, client};
 /// The findings that are not fine, without those that every server of this version gets.
 fn problems(url: &str, name: Option<&str>) -> Vec<Finding> {
     let mut found = crate::support::locks::problems(url, name);
-    // A cluster has the finding `server` on no version, because its counts are always right.
+    // Keep the finding `server`: in a cluster, every version counts subscribers correctly.
     found.retain(|finding| finding.subject == "server" || !is_finding_of_version(&finding.subject));
     found
 }
