@@ -461,6 +461,15 @@ impl Node {
         }
     }
 
+    /// Ends a client's subscriptions and tells it so, as a cluster node does when their slot moves.
+    /// Returns whether there were any.
+    pub fn end_subscriptions(&mut self, conn: usize) -> bool {
+        let channels = self.clients.get(&conn).map(|client| client.channels.clone());
+        let channels = Vec::from_iter(channels.iter().flatten().map(Vec::as_slice));
+        self.unsubscribe(conn, b"SUNSUBSCRIBE", &channels);
+        !channels.is_empty()
+    }
+
     fn remove_member(&mut self, conn: usize, channel: &[u8]) {
         if let Some(members) = self.channels.get_mut(channel) {
             members.remove(&conn);

@@ -10,8 +10,8 @@ use portalock::{Client, ClientOptions, MAX_TEXT_BYTES};
 
 use crate::arguments::{Arguments, Command, Doctor, Server, Tls};
 use crate::default_url::{self, DEFAULT_URL};
-use crate::failure::Failure;
 use crate::exit;
+use crate::failure::Failure;
 
 /// The variable that has the URL if no option names one.
 pub const URL_VARIABLE: &str = "PORTALOCK_URL";

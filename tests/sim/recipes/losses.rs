@@ -54,6 +54,35 @@ fn a_composite_ends_at_its_time_limit_and_stays_held_for_the_grace() {
     }
 }
 
+/// The slot moves at various moments of the rival's join, and while it waits.
+fn slot_moves() -> impl Iterator<Item = Plan> {
+    let moments = (500..620).step_by(4).chain([1_000]);
+    moments.flat_map(|at| [(at, true), (at, false)]).map(|(at, shares)| Plan {
+        faults: vec![(at * MS, Fault::MoveSlot(300 * MS))],
+        is_resp2: true,
+        is_cluster: true,
+        shares,
+        ..scene(Kind::Set(vec![1]), Kind::Set(vec![1]))
+    })
+}
+
+#[test]
+fn with_resp2_a_waiter_outlasts_the_move_of_its_slot() {
+    for plan in slot_moves() {
+        let judge = run(plan.clone()).judge;
+        assert_eq!(judge.violation, None, "{plan:?}");
+        assert!(judge.grants.iter().any(|grant| grant.thread == RIVAL), "{plan:?}");
+    }
+}
+
+#[test]
+fn the_judge_finds_a_waiter_that_believes_an_overtaking_count() {
+    let mutant = Some(Mutant::BelieveOvertakingCount);
+    let mut violations =
+        slot_moves().filter_map(|plan| run(Plan { mutant, ..plan }).judge.violation);
+    assert!(violations.any(|violation| violation.contains("counts no subscriber")));
+}
+
 #[test]
 fn the_judge_finds_a_missing_grace_and_a_missing_time_limit() {
     let is_found = |mutant, plan, verdict: &str| {

@@ -72,6 +72,9 @@ pub enum Fault {
     StallWork(Moment),
     /// The server loses the queue for offers.
     LoseQueue,
+    /// The slot of all locks moves away and back, which ends all subscriptions. The notices of that
+    /// are late by this time, so with RESP2 the replies on the other socket overtake them.
+    MoveSlot(Moment),
 }
 
 #[derive(Clone, Debug)]
