@@ -11,15 +11,19 @@ const WITH_HIDEPID: &str = "mount -t proc -o hidepid=invisible,gid=65534 proc /p
     exec setpriv --bounding-set=-sys_ptrace --inh-caps=-sys_ptrace \"$@\"";
 
 /// Makes itself not dumpable, so that /proc hides it, and starts a visible worker in a new session.
-/// Prints both process ids, and reports SIGUSR1 and SIGUSR2.
+/// Prints both process ids, and reports SIGUSR1 and SIGUSR2. With `VISIBLE` in its environment, it
+/// does not hide. With `STOP_RUN`, a hidden child sends SIGTERM to the program's parent.
 const HIDDEN: &str = "
 import ctypes, os, signal, subprocess, time
 PR_SET_DUMPABLE = 4
-ctypes.CDLL(None).prctl(PR_SET_DUMPABLE, 0, 0, 0, 0)
+ctypes.CDLL(None).prctl(PR_SET_DUMPABLE, int('VISIBLE' in os.environ), 0, 0, 0)
 for one in signal.SIGUSR1, signal.SIGUSR2:
     signal.signal(one, lambda number, _: os.write(1, signal.Signals(number).name.encode()))
 worker = subprocess.Popen(['sleep', '120'], start_new_session=True)
 print(os.getpid(), worker.pid, flush=True)
+parent = os.getppid()
+if 'STOP_RUN' in os.environ and os.fork() == 0:
+    os.kill(parent, signal.SIGTERM)
 time.sleep(120)
 ";
 
@@ -85,7 +89,7 @@ fn a_hidden_command_and_its_worker_are_suspended_and_resumed_with_the_run() {
 #[test]
 fn the_guard_drops_the_signal_of_a_hidden_process_outside_the_job() {
     let server = Server::start();
-    let Some(job) = start(&server, &["x"]) else { return };
+    let Some(job) = start(&server, &["x", "env", "VISIBLE=1"]) else { return };
     signal(child_of(job.run.pid()).unwrap(), libc::SIGUSR1);
     std::thread::sleep(std::time::Duration::from_millis(300));
     job.run.signal(libc::SIGUSR2);
@@ -93,4 +97,11 @@ fn the_guard_drops_the_signal_of_a_hidden_process_outside_the_job() {
     assert!(!job.run.out().contains("SIGUSR1"), "{}", job.run.out());
     job.run.signal(libc::SIGTERM);
     job.run.wait();
+}
+
+#[test]
+fn the_signal_of_a_hidden_child_of_a_hidden_command_reaches_the_run() {
+    let server = Server::start();
+    let Some(job) = start(&server, &["x", "env", "STOP_RUN=1"]) else { return };
+    assert_eq!(job.run.wait().code(), 128 + libc::SIGTERM);
 }

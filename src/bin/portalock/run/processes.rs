@@ -22,8 +22,15 @@ impl Processes {
         Self { command: Some(command), group: (!shares_group).then_some(command), tree }
     }
 
-    pub fn contains(&self, pid: Pid) -> bool {
-        self.command == Some(pid) || self.tree.all().iter().any(|one| one.pid == pid)
+    /// Whether a process belongs to the job, or that cannot be ruled out. One such as /bin/kill has
+    /// exited before it can be looked up, and the hidden children of a hidden process are in no
+    /// readable list.
+    pub fn may_contain(&self, pid: Pid) -> bool {
+        let all = self.tree.all();
+        let may_be_unlisted = |one: Process| one.is_hidden() && all.iter().any(Process::is_hidden);
+        self.command == Some(pid)
+            || all.iter().any(|one| one.pid == pid)
+            || Process::find(pid).is_none_or(may_be_unlisted)
     }
 
     /// Whether a process is left in the command's own group.

@@ -182,10 +182,8 @@ impl Guarding<'_> {
     /// for portalock. Signals of other senders, such as a service manager, are dropped, because
     /// those signal portalock too.
     fn pass_up(&self, notice: Notice) {
-        // A sender such as /bin/kill has exited before it can be looked up, so an unknown sender
-        // counts as part of the job.
-        let may_be_job = |sender| self.job.contains(sender) || Process::find(sender).is_none();
-        if notice.sender.is_some_and(|sender| sender != self.portalock && may_be_job(sender)) {
+        let may_be_job = |sender| sender != self.portalock && self.job.may_contain(sender);
+        if notice.sender.is_some_and(may_be_job) {
             let _ = kill_process(self.portalock, notice.signal);
         }
     }
