@@ -54,12 +54,9 @@ class DefaultClientTest < PortalockTest
     end
   end
 
-  def test_other_unknown_options_get_the_error_of_ruby
-    reference = ->(known: nil) { known }
-    [{ fenced: true }, { fenced: true, "label" => "a" }].each do |options|
-      expected = assert_raises(ArgumentError) { reference.call(**options) }
-      assert_equal expected.message, assert_raises(ArgumentError) { client.lock("a", **options) }.message
-    end
+  # Wrappers and verifying test doubles read the parameters to find out which options there are.
+  def test_lock_does_not_claim_to_accept_any_keyword
+    refute_includes client.method(:lock).parameters.map(&:first), :keyrest
   end
 
   def test_one_rescue_means_that_somebody_else_has_the_lock

@@ -26,6 +26,8 @@ module Portalock
     TTL_TIP = "A lock needs no TTL, because it is released when its holder dies. Use hold_at_most to limit how long " \
               "it can be held, or hold_at_least to keep it taken for a minimum time"
     private_constant :YES, :TTL_TIP
+    # The default of a keyword for which even +nil+ is a mistake.
+    ABSENT = Object.new.freeze
 
     class << self
       # @param seconds [Numeric]
@@ -64,10 +66,9 @@ module Portalock
 
       # Refuses options that a lock does not have. Users of other lock libraries expect +ttl+, so that one gets a tip.
       # @param names [Array] the unknown options
-      # @param message [String] the default is Ruby's own message for unknown keywords
+      # @param message [String] the error's message, without the tip
       # @raise [ArgumentError] always
-      def refuse_unknown(names, message = nil)
-        message ||= "unknown keyword#{"s" if names.size > 1}: #{names.map(&:inspect).join(", ")}"
+      def refuse_unknown(names, message)
         raise ArgumentError, names.include?(:ttl) ? "#{message}. #{TTL_TIP}" : message
       end
 

@@ -106,13 +106,13 @@ module Portalock
     # @return [Lock, Object] the lock, or the result of the block
     # @raise [Invalid] an argument is out of range, or the client is closed
     # @raise [TypeError] an argument has a wrong type
-    # @raise [ArgumentError] an option is unknown
+    # @raise [ArgumentError] an option is unknown. That includes +ttl+, which is declared only to explain this
     def lock(name, shared: nil, timeout: :default, fail_when_locked: nil, fencing: nil, label: nil,
              disclose: nil, check_interval: nil, unavailable_timeout: nil, health_check_interval: nil,
              session_timeout: nil, grace: nil, hold_at_least: nil, reconnect: nil, fencing_clock: nil,
              fencing_expiry: nil, linger: nil, resizable: nil, take: nil, hold_at_most: nil, leave_early: nil,
-             hold: false, **unknown, &block)
-      Arguments.refuse_unknown(unknown.keys) unless unknown.empty?
+             hold: false, ttl: Arguments::ABSENT, &block)
+      Arguments.refuse_unknown([:ttl], "unknown keyword: :ttl") unless Arguments::ABSENT.equal?(ttl)
       raise ArgumentError, "hold: true needs a block" if hold && !block
 
       settings = {

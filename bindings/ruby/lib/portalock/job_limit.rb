@@ -111,7 +111,7 @@ module Portalock
 
     def check_options
       known = Client.instance_method(:lock).parameters.filter_map { |kind, name| name if kind == :key }
-      unknown = @options.keys - (known - %i[take resizable hold])
+      unknown = @options.keys - (known - %i[take resizable hold ttl])
       Arguments.refuse_unknown(unknown, "portalock_limit has no option #{unknown.join(", ")}") if unknown.any?
       raise ArgumentError, "only a limit of 1 can be shared" if @options[:shared] && @to != 1
 
