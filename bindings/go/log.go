@@ -114,8 +114,8 @@ type logReader struct {
 	passing sync.Mutex
 	// The number of warnings from this Go package, and not from the C library, that wait for the handler.
 	ownWarnings atomic.Int32
-	// warned is closed when the handler has had all of those warnings; nil before the first one. mu guards the field.
-	warned chan struct{}
+	// awaited has a channel for each warning that the last client's Close waits for. mu guards the field.
+	awaited []<-chan struct{}
 }
 
 var logging logReader
@@ -174,7 +174,7 @@ func (r *logReader) listen() {
 func (r *logReader) leave() {
 	r.mu.Lock()
 	r.clients--
-	ready, ended, warned := r.ready, r.ended, r.warned
+	ready, ended, awaited := r.ready, r.ended, r.awaited
 	if r.clients > 0 || ready == nil {
 		r.mu.Unlock()
 		return
@@ -184,10 +184,7 @@ func (r *logReader) leave() {
 	// Close the file in the background: File.Close waits for the reading goroutine, which may be in a slow handler.
 	go ready.Close()
 	patience := time.After(logPatience)
-	for _, done := range [...]chan struct{}{ended, warned} {
-		if done == nil {
-			continue
-		}
+	for _, done := range append([]<-chan struct{}{ended}, awaited...) {
 		select {
 		case <-done:
 		case <-patience:
@@ -220,29 +217,33 @@ func (r *logReader) pass(line LogLine) {
 }
 
 // warn logs a warning of this Go package. It does not wait for the handler, and drops the warning if too many already
-// wait for the handler.
-func (r *logReader) warn(message string, fields ...LogField) {
+// wait for the handler. The result is closed when the warning has been handled or dropped.
+func (r *logReader) warn(message string, fields ...LogField) <-chan struct{} {
 	const mostWaiting = 64
+	done := make(chan struct{})
 	if r.ownWarnings.Add(1) > mostWaiting {
 		r.ownWarnings.Add(-1)
-		return
+		close(done)
+		return done
 	}
 	line := LogLine{Level: LogWarn, Message: message, Fields: fields, whole: message, kind: message}
 	for _, field := range fields {
 		line.whole += fmt.Sprintf(" %s=%#v", field.Name, field.Value)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	before, warned := r.warned, make(chan struct{})
-	r.warned = warned
 	go func() {
-		defer close(warned)
+		defer close(done)
 		defer r.ownWarnings.Add(-1)
-		if before != nil {
-			<-before
-		}
 		r.pass(line)
 	}()
+	return done
+}
+
+// warnBeforeClose is warn for a warning that comes only once, and that a short program must not lose when it exits.
+func (r *logReader) warnBeforeClose(message string) {
+	done := r.warn(message)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.awaited = append(r.awaited, done)
 }
 
 func logLineOf(raw *C.pl_event) LogLine {

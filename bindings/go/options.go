@@ -446,8 +446,8 @@ var optionsWithoutUnit sync.Map
 // nanoseconds, so an option that was meant to last an hour would have almost no effect.
 func warnOfMissingUnit(option string, d time.Duration) {
 	if _, again := optionsWithoutUnit.LoadOrStore(option, true); !again {
-		logging.warn(option + " was given " + d.String() + ", which is rounded up to 1ms; a time.Duration counts " +
-			"nanoseconds, so multiply a plain number by its unit, as in 30*time.Second")
+		logging.warnBeforeClose(option + " was given " + d.String() + ", which is rounded up to 1ms; a time.Duration " +
+			"counts nanoseconds, so multiply a plain number by its unit, as in 30*time.Second")
 	}
 }
 
