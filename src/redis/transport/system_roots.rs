@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use rustls::pki_types::CertificateDer;
 
 use super::pem;
-use crate::base::error::Result;
 use crate::base::pem_source::PemSource;
 
 /// Part of every macOS. It lacks what an administrator has added to the keychain.
@@ -22,13 +21,7 @@ pub(super) fn load() -> Vec<CertificateDer<'static>> {
     #[cfg(not(all(target_os = "macos", portalock_prebuilt)))]
     if is_native_store_safe() {
         let mut found = rustls_native_certs::load_native_certs().certs;
-        // That crate skips a certificate that follows a byte-order mark. OpenSSL reads it, and so
-        // does the reader for `tls_ca_file`.
-        for certificate in reread_cert_file().into_iter().flatten().flatten() {
-            if !found.contains(&certificate) {
-                found.push(certificate);
-            }
-        }
+        found.extend(behind_byte_order_marks());
         return found;
     }
     // `SSL_CERT_DIR` and `SSL_CERT_FILE` mean the same here as in `rustls_native_certs`.
@@ -44,7 +37,7 @@ pub(super) fn load() -> Vec<CertificateDer<'static>> {
 /// The message for a system without usable CA certificates. It names the environment variables
 /// that have replaced the system's own certificates, if there are any.
 pub(super) fn why_none() -> String {
-    if let Some(Err(error)) = reread_cert_file() {
+    if let Some(Err(error)) = cert_file().map(|path| pem::certificates(&PemSource::File(path))) {
         return format!("SSL_CERT_FILE is set, but {}", error.message());
     }
     let variables: Vec<_> = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
@@ -60,11 +53,21 @@ pub(super) fn why_none() -> String {
     )
 }
 
-/// Reads the certificates in `SSL_CERT_FILE`. `None` unless the variable names a regular file,
-/// because a pipe cannot be read a second time.
-fn reread_cert_file() -> Option<Result<Vec<CertificateDer<'static>>>> {
-    let path = PathBuf::from(env::var_os("SSL_CERT_FILE")?);
-    path.is_file().then(|| pem::certificates(&PemSource::File(path)))
+/// The certificates in `SSL_CERT_FILE` that directly follow a byte-order mark. OpenSSL reads them,
+/// but `rustls_native_certs` does not. The lenient reader for `tls_ca_file` would trust more than
+/// OpenSSL does, such as a certificate that someone has disabled by indenting it.
+#[cfg(not(all(target_os = "macos", portalock_prebuilt)))]
+fn behind_byte_order_marks() -> Vec<CertificateDer<'static>> {
+    use rustls::pki_types::pem::PemObject;
+    let bytes = cert_file().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
+    let first = |part: &str| CertificateDer::from_pem_slice(part.as_bytes()).ok();
+    String::from_utf8_lossy(&bytes).split('\u{feff}').skip(1).filter_map(first).collect()
+}
+
+/// The path in `SSL_CERT_FILE`. `None` unless it names a regular file, because a pipe cannot be
+/// read a second time.
+fn cert_file() -> Option<PathBuf> {
+    env::var_os("SSL_CERT_FILE").map(PathBuf::from).filter(|path| path.is_file())
 }
 
 /// Whether the keychain can be used without a crash: the process has called `exec` since its fork.
