@@ -78,10 +78,10 @@ impl Churn {
     }
 
     /// How many surplus sockets may wait at a time for the server to close them. `None` unless the
-    /// churn is heavy. They get only half of the descriptors that the load leaves free, because the
-    /// program's next connections need descriptors before these sockets have closed.
+    /// churn is heavy. They get only an eighth of the descriptors that the load leaves free,
+    /// because the program may open other connections or files before these sockets have closed.
     pub(super) fn quit_limit(&self, now: Instant) -> Option<usize> {
-        let spare = || descriptors::left_above(self.highest_descriptor) / 2;
+        let spare = || descriptors::left_above(self.highest_descriptor) / 8;
         self.is_heavy(now).then(|| spare().min(MOST_QUITTING) as usize)
     }
 
@@ -136,7 +136,7 @@ mod tests {
             }
             churn.quit_limit(now)
         };
-        assert!(limit_with_peak(3) > Some(100));
+        assert!(limit_with_peak(3) > Some(0));
         assert_eq!(limit_with_peak(RawFd::MAX), Some(0));
     }
 

@@ -7,10 +7,11 @@
 
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use crate::base::mutex::lock;
+use crate::base::pruning::push_weak;
 use crate::redis::transport::{Sockets, Stream, Transport};
 use crate::runtime::{KeepAlive, Task, Timer};
 
@@ -19,10 +20,31 @@ const REPLY: &[u8] = b"+OK\r\n";
 /// How long the server gets to close the connection, before the client does.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Asks the server to close a connection on which it owes no reply. Does not block: the keep-alive
-/// thread waits for the server. If `limit` sockets of the process are waiting already, or the
-/// connection has no port to spare, it is closed at once.
-pub(super) fn quit(stream: Stream, keep_alive: &Arc<KeepAlive>, limit: usize) {
+/// The sockets of one client that wait for the server to close them.
+#[derive(Default)]
+pub(super) struct Quits(Mutex<Vec<Weak<QuitTask>>>);
+
+impl Quits {
+    /// Asks the server to close a connection on which it owes no reply. Does not block: the
+    /// keep-alive thread waits for the server. If `limit` sockets of the process are waiting
+    /// already, or the connection has no port to spare, it is closed at once.
+    pub(super) fn add(&self, stream: Stream, keep_alive: &Arc<KeepAlive>, limit: usize) {
+        if let Some(task) = quit(stream, keep_alive, limit) {
+            push_weak(&mut lock(&self.0), task);
+        }
+    }
+
+    /// Closes the sockets without waiting any longer, so that a freed client leaves none open.
+    pub(super) fn close_all(&self) {
+        let all = std::mem::take(&mut *lock(&self.0));
+        for task in all.iter().filter_map(Weak::upgrade) {
+            task.close();
+        }
+    }
+}
+
+/// Sends `QUIT`, and returns the task that waits for the server. `None` if the stream is closed.
+fn quit(stream: Stream, keep_alive: &Arc<KeepAlive>, limit: usize) -> Option<Weak<QuitTask>> {
     let key = keep_alive.new_key();
     let sockets = Sockets::of(&stream, None);
     let earlier = keep_alive.quitting.fetch_add(1, Ordering::Relaxed);
@@ -34,22 +56,20 @@ pub(super) fn quit(stream: Stream, keep_alive: &Arc<KeepAlive>, limit: usize) {
         until: Instant::now() + PATIENCE,
         owed: REPLY,
     };
-    if earlier >= limit || !quitting.stream.is_tcp() {
-        return;
-    }
-    if quitting.stream.send(QUIT).ok() != Some(QUIT.len()) {
-        return;
+    if earlier >= limit
+        || !quitting.stream.is_tcp()
+        || quitting.stream.send(QUIT).ok()? < QUIT.len()
+    {
+        return None;
     }
     // SAFETY: `Quitting` keeps the socket open, and removes it from the poller when it is dropped.
-    if unsafe { keep_alive.add_sockets(key, &sockets) }.is_err() {
-        return;
-    }
+    unsafe { keep_alive.add_sockets(key, &sockets) }.ok()?;
     quitting.timer.set(Some(quitting.until));
     let task = Arc::new(QuitTask(Mutex::new(Some(quitting))));
-    if keep_alive.register(key, task).is_ok() {
-        // After a failure, the timer still closes the socket.
-        let _ = keep_alive.arm(key, &sockets, [false; 2]);
-    }
+    keep_alive.register(key, task.clone()).ok()?;
+    // After a failure, the timer still closes the socket.
+    let _ = keep_alive.arm(key, &sockets, [false; 2]);
+    Some(Arc::downgrade(&task))
 }
 
 /// A socket that has sent `QUIT`.
@@ -94,6 +114,13 @@ impl Drop for Quitting {
 /// The keep-alive thread's task for one socket. `None` once the socket is closed.
 struct QuitTask(Mutex<Option<Quitting>>);
 
+impl QuitTask {
+    fn close(&self) {
+        let ended = lock(&self.0).take();
+        drop(ended);
+    }
+}
+
 impl Task for QuitTask {
     fn poll(&self) {
         let ended = lock(&self.0).take_if(|quitting| !quitting.keeps_waiting());
@@ -101,8 +128,7 @@ impl Task for QuitTask {
     }
 
     fn abandon(&self, _why: &str) {
-        let ended = lock(&self.0).take();
-        drop(ended);
+        self.close();
     }
 }
 
@@ -120,15 +146,16 @@ mod tests {
         let address = Address::Tcp { at: listener.local_addr().unwrap(), host: "".into() };
         // The thread does not run, so the first sockets keep waiting however slow this test is.
         let keep_alive = KeepAlive::new().unwrap();
+        let quits = Quits::default();
         for expected in [QUIT, QUIT, b""] {
             let stream = Stream::connect(&address, &StreamOptions::default()).unwrap();
             let (mut peer, _) = listener.accept().unwrap();
-            quit(stream, &keep_alive, 2);
+            quits.add(stream, &keep_alive, 2);
             let mut buffer = [0; 64];
             let count = peer.read(&mut buffer).unwrap();
             assert_eq!(&buffer[..count], expected);
         }
-        keep_alive.die("the test is over");
+        quits.close_all();
         assert_eq!(keep_alive.quitting.load(Ordering::Relaxed), 0);
     }
 }

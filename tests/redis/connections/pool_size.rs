@@ -127,6 +127,30 @@ fn the_client_closes_surplus_connections_if_quit_is_refused_or_unanswered() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_freed_client_leaves_no_socket_that_waits_for_the_answer_to_quit() {
+    alone(|| {
+        let server = Server::start();
+        let proxy =
+            Proxy::editing(server.port(), |piece| piece.replace("*1\r\n$4\r\nQUIT\r\n", ""));
+        let client = crate::client(&proxy.url());
+        churn(&server, &client, 10);
+        let locks: Vec<_> = (0..50).map(|at| lock(&client, &format!("job{at}"))).collect();
+        for lock in &locks {
+            lock.acquire(Wait::For(LONG)).unwrap();
+        }
+        for lock in &locks {
+            lock.release_wait(LONG).unwrap();
+        }
+        drop((locks, client));
+        let established = format!(":{:04X} 01 ", proxy.port());
+        let open = std::fs::read_to_string("/proc/net/tcp").unwrap().matches(&established).count();
+        // The keep-alive thread may still be busy with the last connection.
+        assert!(open <= 2 * server.connections_per_member(), "{open}");
+    });
+}
+
 /// The test's own connections use the unix socket.
 fn tcp_connections(server: &Server) -> usize {
     server.clients().iter().filter(|line| line.contains(" addr=127.")).count()
