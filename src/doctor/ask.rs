@@ -46,11 +46,11 @@ pub(crate) fn ask(
     seen.is_keydb = is_keydb(connection)?;
     for _ in 0..ROUND_TRIPS {
         let asked = Instant::now();
-        // A refused `PING` measures the round trip just as well.
-        let reply = question(connection, &["PING"])?;
+        // A refused `PING` measures the round trip just as well, so the reply is not checked.
+        question(connection, &["PING"])?;
         seen.trips.push(asked.elapsed());
-        seen.is_loading = reply.reason() == Some(Reason::Loading);
     }
+    seen.is_loading = is_loading(connection)?;
     if !connection.server().is_node() && seen.hello.get("mode").is_none_or(|mode| mode == "cluster")
     {
         seen.is_only_node = is_only_node(connection)?;
@@ -62,6 +62,18 @@ pub(crate) fn ask(
     seen.no_writes = no_writes(connection, names)?;
     seen.rights = rights(connection, user, names, has_users(&seen.info))?;
     Ok(seen)
+}
+
+/// A loading server refuses `PING`. If the user may not send that command, `INFO` can still tell.
+fn is_loading(connection: &mut BlockingConnection) -> Result<bool> {
+    Ok(match question(connection, &["PING"])?.reason() {
+        None => false,
+        Some(Reason::Loading) => true,
+        Some(_) => match question(connection, &["INFO", "persistence"])? {
+            Reply::Text(text) => text.lines().any(|line| line == "loading:1"),
+            _ => false,
+        },
+    })
 }
 
 /// Tries a script with keys in the first and the last hash slot. The documented ACL rule allows

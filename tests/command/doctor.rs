@@ -113,13 +113,17 @@ fn a_user_without_channels_is_not_told_that_some_locks_work() {
 
 #[test]
 fn a_server_that_is_loading_its_data_is_unclear() {
-    needs!(SlowLoading);
+    needs!(SlowLoading, ChannelRules);
     let mut server = Server::with(&[]);
     server.save_for_loading(120);
     server.begin_loading();
     assert_findings(&server.url(), &["--lock", "report"], 2, &[("loading", "unclear")]);
     let ended = doctor(&server.url(), &["--reconnect", "--json"]).run();
     assert!(ended.out.contains("--once-per") && ended.code() != 3, "{ended:?}");
+    // The documented ACL rules do not allow `PING`.
+    server.run_acl(&["ACL SETUSER app on >secret ~* &* +@all -ping"]);
+    let ended = doctor(&format!("redis://app:secret@127.0.0.1:{}", server.port()), &[]).run();
+    assert!(ended.out.contains("unclear  loading: "), "{ended:?}");
     server.finish_loading();
     assert_findings(&server.url(), &["--lock", "report"], 0, &[]);
 }
