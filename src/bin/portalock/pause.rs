@@ -17,7 +17,7 @@ pub const REMEDY: &str = "; if the last holder has ended, portalock evict ends t
 pub fn reason(left: Duration) -> String {
     format!(
         "the server has started or become master, and pauses for up to {} so that holders can return \
-         (FLUSHDB has that effect too)",
+         (the pause can begin as late as the first use of reconnect, and also follows FLUSHDB)",
         rounded(left)
     )
 }
