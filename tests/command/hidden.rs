@@ -1,9 +1,8 @@
 //! Processes that /proc hides, as it does with `hidepid` or systemd's `ProtectProc=invisible`.
 
-use crate::orphans::child_of;
 use crate::process::{LONG, Program, Running, await_end};
 use crate::signals::is_stopped;
-use crate::support::{Server, signal, skip, wait_until};
+use crate::support::{Server, skip, wait_until};
 
 /// Runs its arguments without the privileges that would let root see all processes. Kernels that
 /// know the word `invisible` apply the option only to the new mount.
@@ -11,14 +10,12 @@ const WITH_HIDEPID: &str = "mount -t proc -o hidepid=invisible,gid=65534 proc /p
     exec setpriv --bounding-set=-sys_ptrace --inh-caps=-sys_ptrace \"$@\"";
 
 /// Makes itself not dumpable, so that /proc hides it, and starts a visible worker in a new session.
-/// Prints both process ids, and reports SIGUSR1 and SIGUSR2. With `VISIBLE` in its environment, it
-/// does not hide. With `STOP_RUN`, a hidden child sends SIGTERM to the program's parent.
+/// Prints both process ids. With `STOP_RUN` in its environment, a hidden child then sends SIGTERM
+/// to the program's parent.
 const HIDDEN: &str = "
 import ctypes, os, signal, subprocess, time
 PR_SET_DUMPABLE = 4
-ctypes.CDLL(None).prctl(PR_SET_DUMPABLE, int('VISIBLE' in os.environ), 0, 0, 0)
-for one in signal.SIGUSR1, signal.SIGUSR2:
-    signal.signal(one, lambda number, _: os.write(1, signal.Signals(number).name.encode()))
+ctypes.CDLL(None).prctl(PR_SET_DUMPABLE, 0, 0, 0, 0)
 worker = subprocess.Popen(['sleep', '120'], start_new_session=True)
 print(os.getpid(), worker.pid, flush=True)
 parent = os.getppid()
@@ -83,20 +80,6 @@ fn a_hidden_command_and_its_worker_are_suspended_and_resumed_with_the_run() {
     assert!(wait_until(LONG, || !is_stopped(job.hidden) && !is_stopped(job.worker)));
     job.run.signal(libc::SIGTERM);
     assert_eq!(job.run.wait().code(), 128 + libc::SIGTERM);
-}
-
-/// A service manager signals portalock too, so the job would get the signal twice.
-#[test]
-fn the_guard_drops_the_signal_of_a_hidden_process_outside_the_job() {
-    let server = Server::start();
-    let Some(job) = start(&server, &["x", "env", "VISIBLE=1"]) else { return };
-    signal(child_of(job.run.pid()).unwrap(), libc::SIGUSR1);
-    std::thread::sleep(std::time::Duration::from_millis(300));
-    job.run.signal(libc::SIGUSR2);
-    job.run.await_out("SIGUSR2");
-    assert!(!job.run.out().contains("SIGUSR1"), "{}", job.run.out());
-    job.run.signal(libc::SIGTERM);
-    job.run.wait();
 }
 
 #[test]

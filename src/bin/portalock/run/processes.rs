@@ -23,14 +23,11 @@ impl Processes {
     }
 
     /// Whether a process belongs to the job, or that cannot be ruled out. One such as /bin/kill has
-    /// exited before it can be looked up, and the hidden children of a hidden process are in no
-    /// readable list.
+    /// exited before it can be looked up, and a hidden one may be in no readable list of children.
     pub fn may_contain(&self, pid: Pid) -> bool {
-        let all = self.tree.all();
-        let may_be_unlisted = |one: Process| one.is_hidden() && all.iter().any(Process::is_hidden);
         self.command == Some(pid)
-            || all.iter().any(|one| one.pid == pid)
-            || Process::find(pid).is_none_or(may_be_unlisted)
+            || self.tree.all().iter().any(|one| one.pid == pid)
+            || Process::find(pid).is_none_or(|one| one.is_hidden())
     }
 
     /// Whether a process is left in the command's own group.
