@@ -70,9 +70,11 @@ fn a_byte_order_mark_hides_no_certificate_in_ssl_cert_file() {
         let ended = run_with_variable(&secure, "SSL_CERT_FILE", &file);
         assert_eq!(ended.code(), 0, "{ended:?}");
     }
-    // OpenSSL ignores an indented certificate, with or without a mark in the file.
-    write(&file, format!("\u{feff}{other}  {}", own.replace('\n', "\n  "))).unwrap();
-    assert_eq!(run_with_variable(&secure, "SSL_CERT_FILE", &file).code(), 69);
+    // OpenSSL ignores a certificate that is indented or commented out.
+    for disabled in [format!("  {}", own.replace('\n', "\n  ")), format!("# \u{feff}{own}")] {
+        write(&file, format!("\u{feff}{other}{disabled}")).unwrap();
+        assert_eq!(run_with_variable(&secure, "SSL_CERT_FILE", &file).code(), 69);
+    }
 }
 
 /// OpenSSL accepts this, so the message has to say that the variable does not help.

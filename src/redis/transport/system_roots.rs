@@ -53,7 +53,7 @@ pub(super) fn why_none() -> String {
     )
 }
 
-/// The certificates in `SSL_CERT_FILE` that directly follow a byte-order mark. OpenSSL reads them,
+/// The certificates in `SSL_CERT_FILE` whose line begins with a byte-order mark. OpenSSL reads them,
 /// but `rustls_native_certs` does not. The lenient reader for `tls_ca_file` would trust more than
 /// OpenSSL does, such as a certificate that someone has disabled by indenting it.
 #[cfg(not(all(target_os = "macos", portalock_prebuilt)))]
@@ -61,7 +61,8 @@ fn behind_byte_order_marks() -> Vec<CertificateDer<'static>> {
     use rustls::pki_types::pem::PemObject;
     let bytes = cert_file().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
     let first = |part: &str| CertificateDer::from_pem_slice(part.as_bytes()).ok();
-    String::from_utf8_lossy(&bytes).split('\u{feff}').skip(1).filter_map(first).collect()
+    let text = format!("\n{}", String::from_utf8_lossy(&bytes));
+    text.split("\n\u{feff}").skip(1).filter_map(first).collect()
 }
 
 /// The path in `SSL_CERT_FILE`. `None` unless it names a regular file, because a pipe cannot be
