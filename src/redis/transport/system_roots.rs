@@ -53,9 +53,9 @@ pub(super) fn why_none() -> String {
     )
 }
 
-/// The certificates in `SSL_CERT_FILE` whose line begins with a byte-order mark. OpenSSL reads them,
-/// but `rustls_native_certs` does not. The lenient reader for `tls_ca_file` would trust more than
-/// OpenSSL does, such as a certificate that someone has disabled by indenting it.
+/// The certificates in `SSL_CERT_FILE` whose line begins with a byte-order mark. OpenSSL reads
+/// them, but `rustls_native_certs` does not. The lenient reader for `tls_ca_file` would trust more
+/// than OpenSSL does, such as a certificate that someone has disabled by indenting it.
 #[cfg(not(all(target_os = "macos", portalock_prebuilt)))]
 fn behind_byte_order_marks() -> Vec<CertificateDer<'static>> {
     use rustls::pki_types::pem::PemObject;
