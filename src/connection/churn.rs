@@ -78,10 +78,11 @@ impl Churn {
     }
 
     /// How many surplus sockets may wait at a time for the server to close them. `None` unless the
-    /// churn is heavy. They get only an eighth of the descriptors that the load leaves free,
-    /// because the program may open other connections or files before these sockets have closed.
+    /// churn is heavy. They get only half of the descriptors that the load leaves free, because the
+    /// program may open other connections or files before these sockets have closed. A smaller
+    /// share would make large batches block ports in a process with the usual limit of 1,024.
     pub(super) fn quit_limit(&self, now: Instant) -> Option<usize> {
-        let spare = || descriptors::left_above(self.highest_descriptor) / 8;
+        let spare = || descriptors::left_above(self.highest_descriptor) / 2;
         self.is_heavy(now).then(|| spare().min(MOST_QUITTING) as usize)
     }
 
