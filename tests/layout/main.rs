@@ -1,4 +1,4 @@
-//! The files of `src` use each other in one direction: there is no circle of files, and no layer
+//! The folders of `src` use each other in one direction: there is no circle of folders, and no layer
 //! reaches up.
 
 mod forbidden;
@@ -62,20 +62,32 @@ fn upward<'a>(arrows: &'a [Arrow], layers: &[(&str, &str)]) -> Vec<&'a Arrow> {
     arrows.iter().filter(is_wrong).collect()
 }
 
-/// The arrows that are part of a circle.
+/// The two folders with a common parent between which an arrow runs. `None` if both files are in
+/// one folder, or if one file's folder contains the other's.
+fn folders_of(arrow: &Arrow) -> Option<(&Path, &Path)> {
+    let from = Path::new(&arrow.from).parent()?;
+    let to = Path::new(&arrow.to).parent()?;
+    let own_from = from.ancestors().take_while(|folder| !to.starts_with(folder)).last()?;
+    let own_to = to.ancestors().take_while(|folder| !from.starts_with(folder)).last()?;
+    Some((own_from, own_to))
+}
+
+/// The arrows that are part of a circle of folders.
 fn circular(arrows: &[Arrow]) -> Vec<&Arrow> {
-    let mut next: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for arrow in arrows {
-        next.entry(&arrow.from).or_default().push(&arrow.to);
+    let mut next: BTreeMap<&Path, BTreeSet<&Path>> = BTreeMap::new();
+    for (from, to) in arrows.iter().filter_map(folders_of) {
+        next.entry(from).or_default().insert(to);
     }
     let leads_back = |arrow: &&Arrow| {
-        let (mut seen, mut ahead) = (BTreeSet::new(), vec![arrow.to.as_str()]);
-        while let Some(file) = ahead.pop() {
-            if seen.insert(file) {
-                ahead.extend(next.get(file).into_iter().flatten());
+        let Some((from, to)) = folders_of(arrow) else { return false };
+        let mut seen = BTreeSet::new();
+        let mut ahead = vec![to];
+        while let Some(folder) = ahead.pop() {
+            if seen.insert(folder) {
+                ahead.extend(next.get(folder).into_iter().flatten());
             }
         }
-        seen.contains(arrow.from.as_str())
+        seen.contains(from)
     };
     arrows.iter().filter(leads_back).collect()
 }
@@ -96,11 +108,11 @@ fn no_layer_uses_one_above_it() {
 }
 
 #[test]
-fn no_files_use_each_other_in_a_circle() {
+fn no_folders_use_each_other_in_a_circle() {
     let mut arrows = of_src("src/lib.rs");
     arrows.extend(of_src("src/bin/portalock/main.rs"));
     let circular = circular(&arrows);
-    assert!(circular.is_empty(), "these files use each other in a circle:{}", shown(&circular));
+    assert!(circular.is_empty(), "these folders use each other in a circle:{}", shown(&circular));
 }
 
 /// Asserts that the code in this file or folder of `src` has none of the words.
@@ -200,18 +212,32 @@ fn tests_and_other_crates_are_passed_over() {
 }
 
 #[test]
-fn a_circle_is_found_over_several_files() {
+fn a_circle_is_found_over_several_folders_even_if_no_files_form_one() {
     let arrows = of_text(&[
         ("src/lib.rs", "mod a; mod b; mod d;"),
-        ("src/a.rs", "use crate::b::c::C;"),
+        ("src/a/mod.rs", "pub mod e; use crate::b::c::C;"),
+        ("src/a/e.rs", "pub struct E;"),
         ("src/b/mod.rs", "pub mod c; pub use c::C;"),
-        ("src/b/c.rs", "use crate::d::D;"),
-        ("src/d.rs", "use crate::a::A;"),
+        ("src/b/c/mod.rs", "use crate::d::D;"),
+        ("src/d/mod.rs", "use crate::a::e::E;"),
     ]);
     let expected = [
-        "src/a.rs uses src/b/c.rs (crate::b::c::C)",
-        "src/b/c.rs uses src/d.rs (crate::d::D)",
-        "src/d.rs uses src/a.rs (crate::a::A)",
+        "src/a/mod.rs uses src/b/c/mod.rs (crate::b::c::C)",
+        "src/b/c/mod.rs uses src/d/mod.rs (crate::d::D)",
+        "src/d/mod.rs uses src/a/e.rs (crate::a::e::E)",
     ];
     assert_eq!(texts(&circular(&arrows)), expected);
+}
+
+#[test]
+fn the_files_of_a_folder_and_of_its_subfolder_may_use_each_other() {
+    let arrows = of_text(&[
+        ("src/lib.rs", "mod a;"),
+        ("src/a/mod.rs", "mod b; mod c; mod d;"),
+        ("src/a/b.rs", "use super::c::C; use super::d::D;"),
+        ("src/a/c.rs", "use super::b::B;"),
+        ("src/a/d/mod.rs", "use super::b::B;"),
+    ]);
+    assert_eq!(arrows.len(), 4);
+    assert_eq!(circular(&arrows).len(), 0);
 }
