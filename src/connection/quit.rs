@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use crate::base::mutex::lock;
 use crate::base::pruning::push_weak;
+use crate::redis::resp::writer::QUIT;
 use crate::redis::transport::{Sockets, Stream, Transport};
 use crate::runtime::{KeepAlive, Task, Timer};
 
-const QUIT: &[u8] = b"*1\r\n$4\r\nQUIT\r\n";
 const REPLY: &[u8] = b"+OK\r\n";
 /// How long the server gets to close the connection, before the client does.
 const PATIENCE: Duration = Duration::from_secs(1);

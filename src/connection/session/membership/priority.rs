@@ -1,6 +1,6 @@
 //! How soon the commands of a membership have to reach the server.
 
-use crate::protocol::{HoldMachine, Output};
+use crate::protocol::Output;
 use crate::redis::server::Priority;
 
 /// What has led to the outputs of a contender.
@@ -43,16 +43,5 @@ pub(super) fn of_scout(output: &Output) -> Priority {
     match output {
         Output::ListMembers | Output::Reap(_) => Priority::Urgent,
         _ => Priority::Poll,
-    }
-}
-
-/// The priority of the commands that a hold sends by itself.
-pub(super) fn of_hold(hold: &HoldMachine) -> Priority {
-    if hold.is_held() || hold.is_returning() {
-        Priority::Vital
-    } else if hold.is_blocked() {
-        Priority::Poll
-    } else {
-        Priority::Urgent
     }
 }
