@@ -230,7 +230,8 @@ fn write_and_read(names: &Names, u: &mut Unstructured) -> Result<()> {
         since_ms: u.arbitrary()?,
         db: u.arbitrary()?,
     };
-    let written = write_pong((id, wants, shared_id, ticket), answer, &holder_info);
+    let sender = PongSender { id, wants, shared_id, ticket };
+    let written = write_pong(sender, answer, &holder_info);
     let pong = read_pong(&written, 7);
     let ours = Standing::Queue { wants, state };
     let agrees = state == State::Leaving || holds == (state == State::Held).then_some(wants);
@@ -239,7 +240,7 @@ fn write_and_read(names: &Names, u: &mut Unstructured) -> Result<()> {
     assert_eq!(pong.record.standing == ours, agrees, "{pong:?}");
     assert_eq!((pong.holds, pong.elected), (holds, answer.elected));
     assert_eq!(pong.holder_info, holder_info);
-    let in_line = read_pong(&write_pong_in_line((id, wants, shared_id, ticket), &holder_info), 7);
+    let in_line = read_pong(&write_pong_in_line(sender, &holder_info), 7);
     let standing = Standing::Queue { wants, state: State::Waiting };
     let record = Record { id: MemberId::Hex(id), shared_id, ticket, standing };
     assert_eq!((in_line.record, in_line.in_line, in_line.holds), (record, true, None));

@@ -32,7 +32,7 @@ fn messages() -> Vec<Vec<u8>> {
     let wants = Mode::Shared;
     let shared_id = Some(SharedConnectionId(8));
     let ticket = Some(Ticket(9));
-    let sender = (id, wants, shared_id, ticket);
+    let sender = PongSender { id, wants, shared_id, ticket };
     let info = HolderInfo {
         host: Some("h\u{f6}st".into()),
         pid: Some(1),
