@@ -245,8 +245,8 @@ fn input(u: &mut Unstructured, watch: &Watch) -> Result<Input> {
             let record = Record { id, shared_id, ticket, standing: standing(u)? };
             Input::Pong { number: number(u, watch)?, record }
         }
-        5 if u.ratio(1, 8)? => Input::Event(Event::Turn),
-        5 => Input::Event(Event::Left(id(u)?)),
+        5 if u.ratio(1, 8)? => Input::Event(ChannelEvent::Turn),
+        5 => Input::Event(ChannelEvent::Left(id(u)?)),
         6 => Input::Asked { number: number(u, watch)?, count: Count::Exact(count(u)?) },
         7 | 8 => {
             let (receivers, members) = (count(u)?, count(u)?);
@@ -391,7 +391,7 @@ impl Watch {
                 }
             }
             Input::Pong { number, record } => self.note_record(*number == latest, record),
-            Input::Event(Event::Left(id)) => drop(self.holders.remove(id)),
+            Input::Event(ChannelEvent::Left(id)) => drop(self.holders.remove(id)),
             Input::Counted { .. } | Input::TurnSeen { .. } => self.counting = false,
             Input::Listed(roll) => self.listed = roll.clone().unwrap_or_default(),
             Input::Unsubscribed => self.leaving = false,
@@ -558,7 +558,7 @@ impl Watch {
 
     /// Checks the answer to a ping. It must not say that the lock is free while the contender holds
     /// it. To a queue member, a waiter must not say that it holds.
-    fn check_answer(&self, answer: Answer) {
+    fn check_answer(&self, answer: PongState) {
         let me = &self.contender;
         let (state, holds) = match self.phase {
             Phase::Held => (State::Held, Some(me.wants())),

@@ -54,7 +54,7 @@ fn read_all(names: &Names, payload: &[u8]) {
 }
 
 /// Writes the messages that were read, and reads them again.
-fn rewrite(names: &Names, ping: Option<Ping>, event: Option<Event>, health: Option<u32>) {
+fn rewrite(names: &Names, ping: Option<Ping>, event: Option<ChannelEvent>, health: Option<u32>) {
     if let Some(ping) = ping {
         assert_eq!(read_ping(names, &write_ping(names, &ping)), Some(ping));
     }
@@ -193,10 +193,10 @@ fn meant_as_pong(value: &Value) -> Pong {
     }
 }
 
-fn meant_as_event(value: &Value) -> Option<Event> {
+fn meant_as_event(value: &Value) -> Option<ChannelEvent> {
     match text(value, "event") {
-        "left" => hex(text(value, "holder_id")).map(Event::Left),
-        "turn" => Some(Event::Turn),
+        "left" => hex(text(value, "holder_id")).map(ChannelEvent::Left),
+        "turn" => Some(ChannelEvent::Turn),
         _ => None,
     }
 }
@@ -219,7 +219,7 @@ fn write_and_read(names: &Names, u: &mut Unstructured) -> Result<()> {
     let (id, wants) = (HolderId(u.arbitrary()?), some_mode(u)?);
     let state = *u.choose(&[State::Waiting, State::Held, State::Leaving])?;
     let holds = if u.arbitrary()? { Some(some_mode(u)?) } else { None };
-    let answer = Answer { state, holds, elected: u.arbitrary()? };
+    let answer = PongState { state, holds, elected: u.arbitrary()? };
     let shared_id = u.arbitrary::<Option<u128>>()?.map(SharedConnectionId);
     let ticket = if u.arbitrary()? { Some(u.int_in_range(1..=MAX_TICKET)?) } else { None };
     let ticket = ticket.map(Ticket);

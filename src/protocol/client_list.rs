@@ -94,9 +94,6 @@ fn known_by(names: &Names, name: &str) -> Option<KnownBy> {
     }
 }
 
-/// The name under which earlier releases export this type.
-pub use self::ClientLine as Line;
-
 /// One line of a reply to `CLIENT LIST`: a connection of any program.
 pub struct ClientLine<'a> {
     /// The server's id of the connection.

@@ -1,6 +1,7 @@
 //! An explorer of the lock protocol. It runs the [`portalock::protocol::Contender`] of
-//! the library, and its [`portalock::protocol::Hold`], against a model of one Redis node, and tries
-//! the orders of events. An ordinary run cuts the large cases short (see [`cases::most`]).
+//! the library, and its [`portalock::protocol::HoldMachine`], against a model of one Redis node,
+//! and tries the orders of events. An ordinary run cuts the large cases short (see
+//! [`cases::most`]).
 //!
 //! * [`case`]: the cases to explore: members, rounds, ids, the number of failures, and how the node
 //!   behaves.

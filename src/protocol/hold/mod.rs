@@ -22,7 +22,3 @@ pub use io::{
 };
 pub use reservation::{ASK_IN_PAUSE, reservation_life};
 pub use state::HoldMachine;
-
-// The names under which earlier releases export these types.
-pub use io::KeyCheck as Look;
-pub use state::HoldMachine as Hold;
