@@ -21,50 +21,61 @@
 //! parent return [`Status::Forked`] in the child, and the parent keeps its locks.
 #![warn(missing_docs)]
 #![warn(unsafe_op_in_unsafe_fn)]
+// Every layer has helpers that only the items at the end of this file use. The lints run with the
+// feature, so they still find code that nothing uses.
+#![cfg_attr(not(feature = "internals"), allow(dead_code, unused_imports))]
 
 mod api;
 mod base;
 mod connection;
 mod doctor;
-#[doc(hidden)]
-pub mod ffi;
+/// cbindgen:ignore
+#[cfg(not(feature = "internals"))]
+mod ffi;
 mod lock;
 mod observe;
-#[doc(hidden)]
-pub mod protocol;
+/// cbindgen:ignore
+#[cfg(not(feature = "internals"))]
+mod protocol;
 mod recipes;
 mod redis;
 mod routing;
 mod runtime;
+
+pub use api::*;
+pub use doctor::{Finding, Severity};
+pub use observe::{
+    Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Member, Pause, Period, Permits,
+    Reaped, UnknownSubscribers,
+};
+#[doc(inline)]
+pub use protocol::shape::MAX_PERMITS;
+pub use recipes::{Election, MAX_SET_NAMES, Term};
+
+// The rest is for the command, the tests and the fuzzer, and is not part of the stable interface.
+// The shared library exports the functions of `ffi` whether or not the module is public.
+
+#[cfg(feature = "internals")]
+#[doc(hidden)]
+pub mod ffi;
+#[cfg(feature = "internals")]
+#[doc(hidden)]
+pub mod protocol;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulation;
 
-pub use api::*;
-// For the command's own retries.
+#[cfg(feature = "internals")]
 #[doc(hidden)]
-pub use base::backoff::Backoff;
-#[doc(hidden)]
-pub use base::passing::{retry_at_once, retry_when_ready};
-#[doc(hidden)]
-pub use base::pem_source::may_be_secret;
-#[doc(hidden)]
-pub use base::spelling::check_name_argument;
-#[doc(hidden)]
-pub use doctor::TimeLimit;
-pub use doctor::{Finding, Severity};
-pub use observe::{
-    Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Master, Member, Outlook, Pause,
-    Period, Permits, Reaped, ReapedConnection, ReaperNews, Silence, UnknownSubscribers, View,
+pub use {
+    base::backoff::Backoff,
+    base::passing::{retry_at_once, retry_when_ready},
+    base::pem_source::may_be_secret,
+    base::spelling::check_name_argument,
+    doctor::TimeLimit,
+    lock::driver::WaitReason,
+    observe::{Master, Outlook, ReapedConnection, ReaperNews, Silence, View},
+    protocol::{StoredEntry, shape::Shape},
+    routing::normalize_url,
+    runtime::uptime,
 };
-#[doc(inline)]
-pub use protocol::shape::MAX_PERMITS;
-#[doc(hidden)]
-pub use protocol::shape::Shape;
-pub use recipes::{Election, MAX_SET_NAMES, Term};
-// For the command, which removes the password from a URL.
-#[doc(hidden)]
-pub use routing::normalize_url;
-// For the command, whose times for a job have to run on the clock of the lock's deadline.
-#[doc(hidden)]
-pub use runtime::uptime;

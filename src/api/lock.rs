@@ -10,7 +10,7 @@ use crate::base::options::{MAX_SPAN, Wait};
 use crate::base::spelling;
 use crate::lock::driver::{
     AcquiredCallback, Handle, LingeringLocks, Lockable, LostCallback, Operation, StartedOperations,
-    Tally, WaitReason,
+    Tally,
 };
 use crate::lock::state::{HoldId, Release};
 use crate::protocol::Mode;
@@ -92,28 +92,6 @@ impl Lock {
             }
             outcome
         })
-    }
-
-    /// For the command, before it exits: waits up to 2 s until the server has removed the lock's
-    /// old reservations and unused periods. An exit would interrupt the removal. Fails if an entry
-    /// may still be on the server.
-    #[doc(hidden)]
-    pub fn await_removals(&self) -> Result<()> {
-        Operation::removals(&self.core.parts()).wait()
-    }
-
-    /// For the command: sets a function that is told why an acquire waits. Like a log handler, it
-    /// must neither block nor call the library. A second listener is ignored.
-    #[doc(hidden)]
-    pub fn on_wait(&self, listener: fn(WaitReason<'_>)) {
-        self.core.handle().on_wait.get_or_init(|| listener);
-    }
-
-    /// For the command: the error that keeps the acquire from using the server, and since when it
-    /// has had no answer. `None` while the acquire waits for members, a period or a pause.
-    #[doc(hidden)]
-    pub fn outage(&self) -> Option<(Error, Instant)> {
-        self.tally().outage()
     }
 
     /// Ends a hold without asking the server. A hold that is past its deadline may have been lost,
@@ -402,9 +380,14 @@ impl Lock {
     /// Whether a writer waits for this lock, which this object holds as a reader. Also `true` if
     /// the server has to be asked and does not answer within `timeout`. See `pl_lock_writer_waits`
     /// for the details.
-    #[doc(hidden)]
-    pub fn writer_waits(&self, timeout: Duration) -> bool {
+    pub(crate) fn has_waiting_writer(&self, timeout: Duration) -> bool {
         self.core.parts().iter().any(|part| part.writer_waits(timeout))
+    }
+
+    /// Begins to remove the periods of a lock that is held or lost, as
+    /// [`release_unused`](Self::release_unused) does. Returns whether it had any.
+    pub(crate) fn remove_periods(&self) -> bool {
+        self.core.give_period_back(None)
     }
 
     /// Sets a number that the events of this lock contain. The library does not use it. It is 0 at

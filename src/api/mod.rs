@@ -5,8 +5,9 @@
 //! except for single queries such as `Client::ping`. Start with `lock`.
 
 pub(crate) mod client;
-mod entries;
 mod hold;
+#[cfg(feature = "internals")]
+mod internals;
 pub(crate) mod lock;
 pub(crate) mod log_line;
 
@@ -21,9 +22,5 @@ pub use crate::base::options::{
     ClientOptions, LockOptions, MAX_LABEL_BYTES, MAX_SPAN, MAX_TEXT_BYTES, Wait,
 };
 pub use crate::base::stats::{Stats, Waits};
-#[doc(hidden)]
-pub use crate::lock::driver::WaitReason;
 pub use crate::lock::driver::{AcquiredCallback, Event, EventKind, LostCallback, MAX_EVENTS};
-#[doc(hidden)]
-pub use crate::protocol::StoredEntry;
 pub use crate::protocol::{Mode, State};

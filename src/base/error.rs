@@ -137,12 +137,6 @@ impl Error {
         self.cause
     }
 
-    /// For the command: whether the server has answered that a script keeps it busy.
-    #[doc(hidden)]
-    pub fn is_of_busy_server(&self) -> bool {
-        self.cause == Some(Cause::Busy)
-    }
-
     pub(crate) fn is_of_replica(&self) -> bool {
         self.cause == Some(Cause::Replica)
     }

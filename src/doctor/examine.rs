@@ -28,12 +28,15 @@ impl Client {
     /// # Errors
     /// The server cannot be reached, or refuses the login.
     pub fn examine(&self, name: Option<&str>, timeout: Duration) -> Result<Vec<Finding>> {
-        self.examine_within(name, &TimeLimit::in_all(timeout))
+        self.examine_server(name, &TimeLimit::in_all(timeout))
     }
 
-    /// For the command: [`examine`](Self::examine) with another kind of limit.
-    #[doc(hidden)]
-    pub fn examine_within(&self, name: Option<&str>, limit: &TimeLimit) -> Result<Vec<Finding>> {
+    /// Does the work of [`examine`](Self::examine), with either kind of limit.
+    pub(super) fn examine_server(
+        &self,
+        name: Option<&str>,
+        limit: &TimeLimit,
+    ) -> Result<Vec<Finding>> {
         let unnamed = || format!("portalock-doctor-{:032x}", unique_id());
         let names = self.names_of(&name.map_or_else(unnamed, str::to_owned))?;
         self.check_process()?;

@@ -20,7 +20,7 @@ pub(super) fn examine(
     limit: &TimeLimit,
 ) -> (Vec<Finding>, Vec<Member>) {
     let half = || limit.left() / 2;
-    let silence = client.silence(name, None, half());
+    let silence = client.find_silence(name, None, half());
     if silence.is_ok() {
         limit.note_answer(Instant::now());
     }

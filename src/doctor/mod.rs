@@ -12,6 +12,8 @@ mod examine;
 mod failover;
 mod finding;
 mod fixed_server;
+#[cfg(feature = "internals")]
+mod internals;
 mod judge;
 mod lock;
 mod long_holder;
@@ -23,10 +25,13 @@ mod scripts;
 mod seen;
 mod sentinels;
 mod settings;
+#[cfg(feature = "internals")]
 mod several_masters;
 mod time_limit;
+#[cfg(feature = "internals")]
 mod trial;
 mod watched;
 
 pub use finding::{Finding, Severity};
+#[cfg(feature = "internals")]
 pub use time_limit::TimeLimit;

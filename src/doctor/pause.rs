@@ -51,7 +51,8 @@ impl Lengths {
             if is_extended { needed + DEMOTED_WITHIN } else { needed.max(least) }
         };
         let grace = target.default_grace(OF_COMMAND, options.session_timeout);
-        let of_command = length(options.clone().least_session_timeout(OF_COMMAND).grace(grace)?);
+        let of_command =
+            length(options.clone().raise_default_session_timeout(OF_COMMAND).grace(grace)?);
         Ok(Self { own: length(&mut options.clone()), of_command, is_extended })
     }
 

@@ -71,13 +71,12 @@ impl Client {
         options: &LockOptions,
         timeout: Duration,
     ) -> Result<Vec<Finding>> {
-        self.examine_reconnect_within(name, options, &TimeLimit::in_all(timeout))
+        self.examine_reservations(name, options, &TimeLimit::in_all(timeout))
     }
 
-    /// For the command: [`examine_reconnect_with`](Self::examine_reconnect_with) with another kind
+    /// Does the work of [`examine_reconnect_with`](Self::examine_reconnect_with), with either kind
     /// of limit.
-    #[doc(hidden)]
-    pub fn examine_reconnect_within(
+    pub(super) fn examine_reservations(
         &self,
         name: Option<&str>,
         options: &LockOptions,

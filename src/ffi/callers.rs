@@ -118,7 +118,7 @@ pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_writer_waits(lock: *const pl_lock, timeout_ms: i64) -> bool {
     let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0)).min(MAX_SPAN);
-    shield(false, || ours(lock).is_ok_and(|handle| handle.lock.writer_waits(timeout)))
+    shield(false, || ours(lock).is_ok_and(|handle| handle.lock.has_waiting_writer(timeout)))
 }
 
 /// For a program that runs its own leader election on this lock: says that the next acquire tries to win back a lost

@@ -40,10 +40,10 @@ impl Permits {
     }
 }
 
-/// For the command: the result of [`view`](Client::view).
-#[doc(hidden)]
+/// Who holds a name and who waits for it, as far as the clients have answered.
 #[derive(Clone, Debug)]
 pub struct View {
+    /// What the name stands for.
     pub shape: Shape,
     /// The members that have answered, or have an entry on the server.
     pub known: Permits,
@@ -84,14 +84,6 @@ impl Client {
         self.observe(&plain, timeout, ask)?.complete()
     }
 
-    /// For a waiting run: like [`members`](Self::members), for a name with this shape, and without
-    /// warnings.
-    #[doc(hidden)]
-    pub fn members_of(&self, name: &str, shape: Shape, timeout: Duration) -> Result<Vec<Member>> {
-        let plain = self.names_of(name)?;
-        self.observe(&plain, timeout, |observer| observer.snapshot(&plain, shape))?.complete()
-    }
-
     /// Returns who holds the permits of a semaphore, and who waits for one. If none is held, the
     /// members are those of the plain lock with this name. So the call also suits a name whose kind
     /// is not known. Changes nothing.
@@ -99,18 +91,22 @@ impl Client {
     /// # Errors
     /// As [`holders`](Self::holders).
     pub fn permits(&self, name: &str, timeout: Duration) -> Result<Permits> {
-        self.view(name, None, timeout)?.complete()
+        self.view_with_warnings(name, None, timeout)?.complete()
     }
 
-    /// For the command: like [`permits`](Self::permits), but returns the known members even if some
-    /// clients do not answer. With a `shape` it skips the search for the name's shape.
-    #[doc(hidden)]
-    pub fn view(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<View> {
+    /// Like [`permits`](Self::permits), but returns the known members even if some clients do not
+    /// answer. With a `shape` it skips the search for the name's shape.
+    pub(super) fn view_with_warnings(
+        &self,
+        name: &str,
+        shape: Option<Shape>,
+        timeout: Duration,
+    ) -> Result<View> {
         let plain = self.names_of(name)?;
         self.observe(&plain, timeout, |observer| observer.warn_of_gaps().view(&plain, shape))
     }
 
-    /// For the doctor: like [`view`](Self::view), without warnings.
+    /// For the doctor: like [`view_with_warnings`](Self::view_with_warnings), without warnings.
     pub(crate) fn view_quietly(&self, name: &str, timeout: Duration) -> Result<View> {
         let plain = self.names_of(name)?;
         self.observe(&plain, timeout, |observer| observer.view(&plain, None))
@@ -157,13 +153,11 @@ impl Client {
     /// # Errors
     /// The name is invalid, or the server cannot be used.
     pub fn pause(&self, name: &str, timeout: Duration) -> Result<Option<Pause>> {
-        self.pause_of(name, None, timeout)
+        self.find_pause(name, None, timeout)
     }
 
-    /// For the command: like [`pause`](Self::pause). With a `shape` it asks only the inner locks of
-    /// that shape.
-    #[doc(hidden)]
-    pub fn pause_of(
+    /// Like [`pause`](Self::pause). With a `shape` it asks only the inner locks of that shape.
+    pub(super) fn find_pause(
         &self,
         name: &str,
         shape: Option<Shape>,
@@ -174,22 +168,6 @@ impl Client {
             let keys = observer.find_pause_keys(&plain, inner_locks(&plain, shape))?;
             Ok(observer.pauses(keys, 0)?.longest())
         })
-    }
-
-    /// For the command: names the server and the prefix, which decide what a lock's name means. Has
-    /// no password.
-    #[doc(hidden)]
-    pub fn scope(&self) -> String {
-        match self.pool.prefix() {
-            "" => format!("server: {}, no prefix", self.target()),
-            prefix => format!("server: {}, prefix: \"{prefix}\"", self.target()),
-        }
-    }
-
-    /// For the command: closes the connections that were kept for further questions.
-    #[doc(hidden)]
-    pub fn end_questions(&self) {
-        self.pool.connector.close_pooled();
     }
 }
 
@@ -214,7 +192,7 @@ impl Observer<'_> {
     }
 
     /// Asks all locks of a name, until all holders and waiters are known or the time is up.
-    fn snapshot(&mut self, plain: &Names, shape: Shape) -> Result<Snapshot> {
+    pub(super) fn snapshot(&mut self, plain: &Names, shape: Shape) -> Result<Snapshot> {
         let slots = slots_under(plain, shape.slots()).map_err(Error::invalid)?;
         let locks = pings_of(plain, &slots);
         let mut all: Vec<_> = locks.iter().map(|_| Answers::default()).collect();

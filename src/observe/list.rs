@@ -178,14 +178,12 @@ impl Client {
         self.list_all(pattern, timeout, false)
     }
 
-    /// For the command: like [`listing`](Self::listing), with the pauses by name, also of locks
-    /// that are not in use. The pauses of inner locks are given under their semaphore's name.
-    #[doc(hidden)]
-    pub fn list_with_pauses(&self, pattern: &str, timeout: Duration) -> Result<Listing> {
-        self.list_all(pattern, timeout, true)
-    }
-
-    fn list_all(&self, pattern: &str, timeout: Duration, with_pauses: bool) -> Result<Listing> {
+    pub(super) fn list_all(
+        &self,
+        pattern: &str,
+        timeout: Duration,
+        with_pauses: bool,
+    ) -> Result<Listing> {
         self.check_process()?;
         if pattern.is_empty() {
             return Err(Error::new(Status::Invalid, "the pattern is empty; * matches all locks"));
@@ -195,7 +193,7 @@ impl Client {
         let list = |observer: &mut Observer| self.list_at(observer, pattern, timeout, with_pauses);
         let mut all = Listing::default();
         let mut denied = None;
-        for master in self.masters()? {
+        for master in self.find_masters()? {
             let (of_master, denied_there) = self.observe_all(&master, timeout, list)?;
             all.locks.extend(of_master.locks);
             all.pauses.extend(of_master.pauses);

@@ -12,8 +12,7 @@ use crate::redis::server::{BlockingConnection, Server};
 use crate::routing::Role;
 
 /// A master of a cluster, or else whichever server is the master at the time. Its text form is
-/// empty in that case. Only the `portalock` command uses this.
-#[doc(hidden)]
+/// empty in that case.
 pub struct Master(Option<Server>);
 
 impl fmt::Display for Master {
@@ -29,9 +28,8 @@ impl fmt::Debug for Master {
 }
 
 impl Client {
-    /// For the command: returns the masters of a cluster, or the only one.
-    #[doc(hidden)]
-    pub fn masters(&self) -> Result<Vec<Master>> {
+    /// Returns the masters of a cluster, or the only one.
+    pub(super) fn find_masters(&self) -> Result<Vec<Master>> {
         if self.target().cluster().is_none() {
             return Ok(vec![Master(None)]);
         }

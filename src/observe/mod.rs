@@ -15,15 +15,19 @@ mod eviction;
 mod find;
 mod gaps;
 mod holders;
+#[cfg(feature = "internals")]
+mod internals;
 mod list;
 mod masters;
 mod member;
 mod outlook;
+#[cfg(feature = "internals")]
 mod patrol;
 mod pause;
 mod period;
 mod ping;
 mod reap;
+#[cfg(feature = "internals")]
 mod reap_all;
 mod silence;
 mod snapshot;
@@ -32,15 +36,14 @@ mod watch;
 pub use eviction::Evicted;
 pub use holders::{Permits, View};
 pub use list::{Listing, LockInUse};
-pub use masters::Master;
 pub use member::{Holder, Member};
 pub use outlook::Outlook;
-pub use patrol::ReapedConnection;
 pub use pause::Pause;
 pub use period::Period;
 pub use reap::Reaped;
-pub use reap_all::ReaperNews;
 pub use silence::{Candidate, Silence, UnknownSubscribers};
 pub use watch::LeaderWatch;
 #[cfg(feature = "simulation")]
 pub(crate) use {ask::Observer, conversation::Conversation, patrol::Patrol};
+#[cfg(feature = "internals")]
+pub use {masters::Master, patrol::ReapedConnection, reap_all::ReaperNews};

@@ -5,8 +5,7 @@ use super::member::Member;
 use super::reap::LONGEST_REAP;
 use super::silence::Silence;
 
-/// For the command and the doctor: the result of [`outlook`](Silence::outlook).
-#[doc(hidden)]
+/// The result of [`outlook`](Silence::outlook), which the command and the doctor show.
 #[derive(Clone, Debug)]
 pub struct Outlook {
     /// What happens if nobody acts.

@@ -33,12 +33,13 @@ const PONG_WAIT: Duration = Duration::from_secs(1);
 const OPEN_PINGS: usize = 64;
 
 /// A connection that a patrol has ended. Only the `portalock` command uses this.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct ReapedConnection {
+    /// The connection, as the server has listed it.
     pub connection: Candidate,
     /// The channels of the locks at which it was silent.
     pub locks: Vec<String>,
+    /// How long it was silent.
     pub silence: Duration,
 }
 

@@ -15,13 +15,15 @@ use crate::redis::resp::{Commands, rule};
 const SERVER_TIME: Duration = Duration::from_secs(10);
 
 /// What the reaper for all locks reports. Only the `portalock` command uses this.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum ReaperNews {
+    /// A patrol has ended a connection.
     Reaped(ReapedConnection),
-    /// A round has left out this lock, and maybe others, because the user lacks this ACL rule.
+    /// A round has left out a lock, and maybe others, because the user lacks an ACL rule.
     Denied {
+        /// The name of the first lock that was left out.
         lock: String,
+        /// The rule that this lock needs.
         rule: String,
     },
 }

@@ -75,15 +75,15 @@ impl fmt::Display for UnknownSubscribers {
     }
 }
 
-/// The subscribers that do not answer pings, as [`silence`](Client::silence) has found them under a
-/// name. Only the `portalock` command uses this.
-#[doc(hidden)]
+/// The subscribers that do not answer pings at the locks of one name. The command and the doctor
+/// show them.
 #[derive(Clone, Debug, Default)]
 pub struct Silence {
     /// The connections of holders and waiters that do not answer.
     pub members: Vec<Candidate>,
     /// The longest session timeout plus grace that one of them announces.
     pub announced: Option<Duration>,
+    /// The silent subscribers that do not have the name of a member.
     pub unknown: UnknownSubscribers,
 }
 
@@ -105,14 +105,17 @@ impl Client {
     /// # Errors
     /// The status says why the server cannot be used.
     pub fn unknown_subscribers(&self, name: &str, timeout: Duration) -> Result<UnknownSubscribers> {
-        Ok(self.silence(name, Some(Shape::Lock), timeout)?.unknown)
+        Ok(self.find_silence(name, Some(Shape::Lock), timeout)?.unknown)
     }
 
-    /// For the command: like [`unknown_subscribers`](Self::unknown_subscribers) for all locks under
-    /// a name, and also finds the silent members. With a `shape` it skips the search for the name's
-    /// shape.
-    #[doc(hidden)]
-    pub fn silence(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<Silence> {
+    /// Like [`unknown_subscribers`](Self::unknown_subscribers) for all locks under a name, and also
+    /// finds the silent members. With a `shape` it skips the search for the name's shape.
+    pub(crate) fn find_silence(
+        &self,
+        name: &str,
+        shape: Option<Shape>,
+        timeout: Duration,
+    ) -> Result<Silence> {
         let plain = self.names_of(name)?;
         self.observe_once(&plain, timeout, |observer| {
             // Name this connection, so that it is not listed as a candidate for an unknown

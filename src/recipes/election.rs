@@ -141,7 +141,7 @@ impl Candidate {
                         leads = true;
                         tell(&Term::Began { token });
                     } else {
-                        self.lock.give_period_back();
+                        self.lock.remove_periods();
                     }
                     self.next()
                 }

@@ -36,6 +36,7 @@ pub mod reconnect;
 pub mod ruby;
 pub mod scripts;
 pub mod sentinel;
+#[cfg(feature = "internals")]
 pub mod shards;
 pub mod timing;
 pub mod tls;
@@ -319,7 +320,8 @@ impl Server {
     /// overtake it.
     pub fn await_waiters(&self, channel: &str, waiters: u64) {
         let mut meter = meter::Meter::new(self.connection());
-        let seats = portalock::protocol::Names::new(channel).unwrap().seats().to_string();
+        // Plain `cargo test` has no `portalock::protocol`, so this spells the name as on the wire.
+        let seats = format!("{channel}-{:032x}", 1_u128 << 64);
         let have_places = || {
             let (seated, (members, in_line)) = (meter.queue(&seats).0, meter.queue(channel));
             seated + in_line == waiters && members == seated + 1

@@ -8,7 +8,6 @@ pub mod tries;
 use std::time::Duration;
 
 use portalock::LockOptions;
-use portalock::protocol::Names;
 
 use super::Server;
 use super::cluster::{Cluster, SLOTS};
@@ -43,9 +42,10 @@ pub fn settle(server: &Server) {
 
 /// Does the same for the first masters of a cluster. The key in its last slot is one of those that
 /// count.
+#[cfg(feature = "internals")]
 pub fn settle_cluster(cluster: &Cluster) {
     for (node, end) in cluster.nodes.iter().zip(&SLOTS[1..]) {
-        settle_in(node, &Names::master_key(Some(end - 1)));
+        settle_in(node, &portalock::protocol::Names::master_key(Some(end - 1)));
     }
 }
 

@@ -139,6 +139,7 @@ fn abandoning_an_unseen_grant_gives_its_period_back() {
     });
 }
 
+#[cfg(feature = "internals")]
 #[test]
 fn the_removal_of_an_abandoned_period_spares_that_of_the_next_grant() {
     for_each_kind(with_period().linger(false), |pair| {

@@ -14,4 +14,5 @@ mod stats;
 pub mod timeouts;
 mod tries;
 mod verify;
+#[cfg(feature = "internals")]
 mod waiting_writers;

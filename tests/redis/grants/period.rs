@@ -3,7 +3,7 @@
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, StoredEntry, Wait};
+use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::support::locks::sharing_client;
 use crate::support::proxy::Proxy;
@@ -75,6 +75,7 @@ fn a_set_that_fails_leaves_no_period() {
     held(lock(&own, "a"));
 }
 
+#[cfg(feature = "internals")]
 #[test]
 fn the_next_writer_of_a_shared_connection_waits_for_the_period() {
     let server = Server::start();
@@ -91,6 +92,7 @@ fn the_next_writer_of_a_shared_connection_waits_for_the_period() {
     assert!(granted.recv().unwrap() && begun.elapsed() >= ms(500));
 }
 
+#[cfg(feature = "internals")]
 #[test]
 fn a_writer_that_is_late_cancels_only_its_own_period() {
     let server = Server::start();
@@ -99,8 +101,12 @@ fn a_writer_that_is_late_cancels_only_its_own_period() {
         let holder = held(lock(&own, "job"));
         assert!(holder.store_period(span, LONG).unwrap());
         let (channel, holder_id) = ("job".to_owned(), holder.holder_id().unwrap());
-        let periods =
-            [StoredEntry { channel, mode: Mode::Exclusive, holder: holder_id, is_period: true }];
+        let periods = [portalock::StoredEntry {
+            channel,
+            mode: Mode::Exclusive,
+            holder: holder_id,
+            is_period: true,
+        }];
         holder.release_wait(LONG).unwrap();
         periods
     });
@@ -110,6 +116,7 @@ fn a_writer_that_is_late_cancels_only_its_own_period() {
     held(lock(&own, "job"));
 }
 
+#[cfg(feature = "internals")]
 #[test]
 fn a_dead_reader_does_not_inherit_a_period_in_a_new_term() {
     let server = Server::with_debug();
@@ -129,6 +136,7 @@ fn a_dead_reader_does_not_inherit_a_period_in_a_new_term() {
     held(lock(&own, "job"));
 }
 
+#[cfg(feature = "internals")]
 #[test]
 fn a_release_after_a_reset_frees_the_lock_at_the_end_of_the_period() {
     let server = settled();
