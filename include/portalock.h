@@ -817,7 +817,8 @@ typedef int32_t pl_stat;
 #define PL_LOSS_PROTOCOL 3
 
 /**
- * The server does not answer.
+ * The server has not confirmed the lock in time.
+ * Either the server or the network was silent, or this process has stalled.
  */
 #define PL_LOSS_UNRESPONSIVE 4
 

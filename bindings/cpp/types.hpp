@@ -39,7 +39,8 @@ enum class loss_reason : pl_loss_reason {
     /// The server sent an invalid answer, or refused the messages with which the holder answers other
     /// members.
     protocol = PL_LOSS_PROTOCOL,
-    /// The server does not answer.
+    /// The server has not confirmed the lock in time. Either the server or the network was silent,
+    /// or this process has stalled.
     unresponsive = PL_LOSS_UNRESPONSIVE,
     /// The keep-alive thread has died, so the holder cannot answer other members.
     internal = PL_LOSS_INTERNAL,

@@ -14,7 +14,8 @@ pub enum LossReason {
     /// The server sent an invalid answer, or refused the messages with which the holder answers
     /// other members.
     Protocol = 3,
-    /// The server does not answer.
+    /// The server has not confirmed the lock in time. Either the server or the network was silent,
+    /// or this process has stalled.
     Unresponsive = 4,
     /// The keep-alive thread has died, so the holder cannot answer other members.
     Internal = 5,

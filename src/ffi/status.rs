@@ -93,7 +93,8 @@ pub const PL_LOSS_DISCONNECTED: pl_loss_reason = 1;
 pub const PL_LOSS_UNSUBSCRIBED: pl_loss_reason = 2;
 /// The server sent an invalid answer, or refused the messages with which the holder answers other members.
 pub const PL_LOSS_PROTOCOL: pl_loss_reason = 3;
-/// The server does not answer.
+/// The server has not confirmed the lock in time.
+/// Either the server or the network was silent, or this process has stalled.
 pub const PL_LOSS_UNRESPONSIVE: pl_loss_reason = 4;
 /// The keep-alive thread has died, so the holder cannot answer other members.
 pub const PL_LOSS_INTERNAL: pl_loss_reason = 5;

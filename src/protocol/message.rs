@@ -257,10 +257,11 @@ pub struct Called {
     pub last: Ticket,
 }
 
-/// The number of clients that received a ping.
+/// How many subscribers the lock channel had when the server published a ping. A client that has
+/// subscribed by a pattern also receives the ping, but is not a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Count {
-    /// The subscribers of the lock channel at the moment of the ping.
+    /// The subscribers of the lock channel at the moment of the ping, without pattern subscribers.
     Exact(u64),
     /// Two counts from separate commands: the `PUBLISH` of the ping, and a `PUBSUB NUMSUB` right
     /// after it. They differ if a client has subscribed by a pattern, or if a member came or left

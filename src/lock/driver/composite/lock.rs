@@ -170,8 +170,10 @@ impl Composite {
         log_for_program(notice, &[self.pool.prefix(), &self.handle.name].concat(), part);
     }
 
-    /// Records that the hold ends at `hold_at_most` if a part has. A loss for another reason does
-    /// not count, even if the other parts have reached the limit since.
+    /// Records that the composite's hold was lost at `hold_at_most`, if one of its parts was lost
+    /// at that limit. `pl_hold_reached_limit` needs this to tell the limit from an operator's
+    /// eviction, because both have the reason `Evicted`. If `loss` has another reason, the limit
+    /// has not caused it, even if a part has reached the limit since.
     fn note_limit_of_parts(&self, grant: &Grant, loss: &Loss) {
         let has_expired =
             |core: &Arc<LockCore>| core.handle.has_reached_limit(core.handle.latest_hold());
