@@ -66,7 +66,7 @@ func (k *clientCore) add(s *mutexSettings, construct constructor) (*mutexCore, e
 	}
 	var handle *C.pl_lock
 	var e *C.pl_error
-	if err := failure(construct(client, s.raw, &handle, &e), e); err != nil {
+	if err := failure(construct(client, s.handle, &handle, &e), e); err != nil {
 		if closed := k.shut(); closed != nil {
 			return nil, closed
 		}
