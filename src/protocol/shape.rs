@@ -117,19 +117,9 @@ impl Role {
     /// [`under`](Self::under), it does not check that the result is a valid name in the same hash
     /// slot.
     pub fn channel_under(self, plain: &Names) -> String {
-        let mut channel = String::new();
-        self.write_channel(plain, &mut channel);
-        channel
-    }
-
-    /// Appends the channel of [`channel_under`](Self::channel_under) to `out`.
-    pub fn write_channel(self, plain: &Names, out: &mut String) {
-        let name = plain.channel();
-        let Some((ending, number)) = self.ending() else { return out.push_str(name) };
-        out.extend([name, ending, itoa::Buffer::new().format(number)]);
-        if plain.slot().is_some() && !name.contains(['{', '}']) {
-            out.extend(["{", name, "}"]);
-        }
+        let Some((ending, number)) = self.ending() else { return plain.channel().to_owned() };
+        let [open, tag, close] = added_hash_tag(plain);
+        [plain.channel(), ending, itoa::Buffer::new().format(number), open, tag, close].concat()
     }
 
     /// Returns the key with the writer's entries for this inner lock. No hash tag is added: in a
@@ -164,6 +154,36 @@ impl Role {
             let plain = like(inner, &channel[..at]).ok()?;
             (role.under(&plain).ok()?.channel() == channel).then_some((role, plain))
         })
+    }
+}
+
+/// Returns the parts of the hash tag that ends the channel of an inner lock, and puts it in the hash
+/// slot of `plain`. They are empty outside a cluster, and if the name has braces of its own.
+fn added_hash_tag(plain: &Names) -> [&str; 3] {
+    let name = plain.channel();
+    if plain.slot().is_some() && !name.contains(['{', '}']) { ["{", name, "}"] } else { [""; 3] }
+}
+
+/// The channels of inner locks whose names differ only in a number. Each one consists of `before`,
+/// the number, and `after`.
+pub(crate) struct NumberedChannels {
+    pub(crate) before: String,
+    pub(crate) after: String,
+}
+
+impl NumberedChannels {
+    /// Returns the channels of [`Role::Slot`].
+    pub(crate) fn of_slots(plain: &Names) -> Self {
+        Self::new(plain, SLOT_ENDING)
+    }
+
+    /// Returns the channels of [`Role::Size`] for semaphores.
+    pub(crate) fn of_sizes(plain: &Names) -> Self {
+        Self::new(plain, SIZE_ENDING)
+    }
+
+    fn new(plain: &Names, ending: &str) -> Self {
+        Self { before: [plain.channel(), ending].concat(), after: added_hash_tag(plain).concat() }
     }
 }
 

@@ -6,7 +6,7 @@ use super::config::{PLAIN, SemaphoreConfig};
 use crate::base::error::{Error, Result, Status};
 use crate::connection::session::{Counts, Question, Response};
 use crate::lock::driver::{Limit, Mailbox, Parts};
-use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
+use crate::protocol::shape::{MAX_PERMITS, NumberedChannels, Role};
 use crate::redis::resp::ChannelList;
 
 /// The time before a count that the server has refused is repeated.
@@ -166,8 +166,10 @@ impl Counting {
     }
 
     fn question(&self, config: &SemaphoreConfig) -> Question {
-        let (plain, slots) = (&*config.plain, (0..config.shape.slots()).map(Role::Slot));
-        let (mut channels, mut keys) = (ChannelList::default(), Vec::new());
+        let plain = &*config.plain;
+        let slots = 0..config.shape.slots();
+        let mut channels = ChannelList::default();
+        let mut keys = Vec::new();
         let is_of_crowd = self.is_of_crowd;
         if let Some(count) = &self.partial {
             keys.extend(
@@ -176,21 +178,18 @@ impl Counting {
             return Question::Count { channels, keys, is_of_crowd };
         }
         if self.scope.sizes {
-            for size in other_sizes(config) {
-                channels.push(|text| Role::Size(Shape::Semaphore(size)).write_channel(plain, text));
-            }
+            channels.push_numbered(&NumberedChannels::of_sizes(plain), other_sizes(config));
         }
         if self.scope.queue || self.scope.slots {
-            channels.push(|text| text.push_str(&plain.line().to_string()));
-            channels.push(|text| text.push_str(plain.channel()));
+            channels.push(plain.line());
+            channels.push(plain.channel().into());
         }
         if self.scope.slots {
-            for role in [Role::Size(config.shape)].into_iter().chain(slots.clone()) {
-                channels.push(|text| role.write_channel(plain, text));
-            }
+            channels.push(Role::Size(config.shape).channel_under(plain).as_str().into());
+            channels.push_numbered(&NumberedChannels::of_slots(plain), slots.clone());
         }
         if self.scope.entries {
-            keys.push(slots.map(|slot| slot.key_under(plain)).collect());
+            keys.push(slots.map(|slot| Role::Slot(slot).key_under(plain)).collect());
         }
         Question::Count { channels, keys, is_of_crowd }
     }
@@ -247,5 +246,6 @@ impl Counting {
 }
 
 fn other_sizes(config: &SemaphoreConfig) -> impl Iterator<Item = u32> {
-    (1..=MAX_PERMITS).filter(|size| *size != config.shape.slots())
+    let own = config.shape.slots();
+    (1..=MAX_PERMITS).filter(move |size| *size != own)
 }

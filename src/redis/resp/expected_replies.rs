@@ -2,6 +2,7 @@
 //! answers each acquire and each release in the same way. It is much faster to compare its bytes
 //! than to parse them.
 
+use super::channel_list::EncodedNames;
 use super::writer::{header, name};
 use crate::protocol::Name;
 
@@ -102,24 +103,27 @@ impl ExpectedReplies {
     /// Expects these numbers of subscribers, which show that the member is alone.
     pub(crate) fn counted(&mut self, counts: &[(Name<'_>, usize)], writers: u64) {
         self.outcome = Some(ExpectedOutcome::Alone { writers });
-        self.counts(counts.iter().copied());
+        self.commands += 1;
+        header(&mut self.text, b'*', counts.len() * 2);
+        for &(channel, count) in counts {
+            name(&mut self.text, channel);
+            header(&mut self.text, b':', count);
+        }
     }
 
     /// Expects that none of the channels has a subscriber. Replies are compared as bytes, so the
     /// unread rest of a pub/sub message must never look like one. Other replies contain a random id
     /// for that. This reply needs no id, because it has line breaks, which none of the library's
     /// messages contains.
-    pub(super) fn unfollowed(&mut self, channels: &[Name<'_>]) {
+    pub(super) fn unfollowed(&mut self, channels: &EncodedNames<'_>) {
+        const ZERO: &[u8] = b":0\r\n";
         self.outcome = Some(ExpectedOutcome::Unfollowed(channels.len()));
-        self.counts(channels.iter().map(|channel| (*channel, 0)));
-    }
-
-    fn counts<'a>(&mut self, counts: impl ExactSizeIterator<Item = (Name<'a>, usize)>) {
         self.commands += 1;
-        header(&mut self.text, b'*', counts.len() * 2);
-        for (channel, count) in counts {
-            name(&mut self.text, channel);
-            header(&mut self.text, b':', count);
+        header(&mut self.text, b'*', channels.len() * 2);
+        self.text.reserve(channels.bytes.len() + channels.len() * ZERO.len());
+        for channel in channels.iter() {
+            self.text.extend_from_slice(channel);
+            self.text.extend_from_slice(ZERO);
         }
     }
 }
@@ -152,6 +156,12 @@ pub(crate) fn compare(mut expected: &[u8], received: &[u8]) -> Match {
 
 /// The length of the common beginning of two texts.
 fn common_length(one: &[u8], other: &[u8]) -> usize {
+    // The reply to a semaphore's count has many kilobytes, which `memcmp` compares several times
+    // faster than the loop below.
+    let shorter = one.len().min(other.len());
+    if one[..shorter] == other[..shorter] {
+        return shorter;
+    }
     let mut same = 0;
     for (one, other) in one.as_chunks().0.iter().zip(other.as_chunks().0) {
         let difference = u128::from_le_bytes(*one) ^ u128::from_le_bytes(*other);

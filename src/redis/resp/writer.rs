@@ -93,7 +93,7 @@ pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
 /// Writes a bulk string that consists of these parts. The function is inlined for speed: copying a
 /// part whose length the compiler knows then takes only a few instructions.
 #[inline(always)]
-fn joined<const PARTS: usize>(out: &mut Vec<u8>, parts: [&[u8]; PARTS]) {
+pub(super) fn joined<const PARTS: usize>(out: &mut Vec<u8>, parts: [&[u8]; PARTS]) {
     header(out, b'$', parts.iter().map(|part| part.len()).sum());
     for part in parts.into_iter().filter(|part| !part.is_empty()) {
         out.extend_from_slice(part);
