@@ -53,6 +53,13 @@ endif()
 option(PORTALOCK_BUILD_STATIC "Build and install the static library" ON)
 # Another project that includes this one seldom needs the command.
 option(PORTALOCK_COMMAND "Build and install the command portalock" ${top_level})
+# With link-time optimisation, the library shares no compiled code with the command. Building both then takes much longer.
+if(PORTALOCK_COMMAND)
+  set(lto_by_default OFF)
+else()
+  set(lto_by_default ON)
+endif()
+option(PORTALOCK_LTO "Build the library with link-time optimisation, except in a debug build" ${lto_by_default})
 option(PORTALOCK_BUILD_EXAMPLES "Build the examples in C and C++" OFF)
 option(PORTALOCK_BUILD_TESTS "Let ctest run the tests of the C and the C++ interface" OFF)
 option(PORTALOCK_INSTALL "Install the library with the project" ${top_level})
@@ -97,20 +104,17 @@ elseif(NOT CMAKE_BUILD_TYPE MATCHES "^(Debug|RelWithDebInfo)$")
   list(APPEND cargo_settings CARGO_PROFILE_RELEASE_STRIP=symbols)
 endif()
 
-set(cargo_args build --locked --lib --manifest-path "${CMAKE_CURRENT_SOURCE_DIR}/Cargo.toml")
+set(cargo_args --locked --manifest-path "${CMAKE_CURRENT_SOURCE_DIR}/Cargo.toml")
 if(profile STREQUAL "release")
   list(APPEND cargo_args --release)
 endif()
 set(cargo_dir "${PORTALOCK_CARGO_TARGET_DIR}")
-set(built "${cargo_dir}/${profile}")
 set(assets "${cargo_dir}/portalock-assets")
-if(PORTALOCK_COMMAND)
-  list(APPEND cargo_args --bin portalock --features command)
-  list(APPEND cargo_settings "PORTALOCK_ASSETS=${assets}")
-endif()
+# The folder below a target directory in which cargo puts its results.
+set(results "${profile}")
 if(PORTALOCK_RUST_TARGET)
   list(APPEND cargo_args --target "${PORTALOCK_RUST_TARGET}")
-  set(built "${cargo_dir}/${PORTALOCK_RUST_TARGET}/${profile}")
+  set(results "${PORTALOCK_RUST_TARGET}/${profile}")
 else()
   # This is no error, because CARGO may be a wrapper that chooses the target.
   if(CMAKE_CROSSCOMPILING)
@@ -119,6 +123,33 @@ else()
   endif()
   # For musl, the Rust of rustup links statically by default, and then makes no shared library.
   list(APPEND cargo_args --config [=[target.'cfg(target_env="musl")'.rustflags=["-Ctarget-feature=-crt-static"]]=])
+endif()
+
+set(cargo_commands)
+# Appends a run of cargo with this target directory and these arguments to cargo_commands.
+function(add_cargo_command target_dir)
+  set(cargo_commands ${cargo_commands}
+      COMMAND "${CMAKE_COMMAND}" -E env "CARGO_TARGET_DIR=${target_dir}" ${cargo_settings}
+              "${CARGO}" ${ARGN} ${cargo_args} ${PORTALOCK_CARGO_ARGS}
+      PARENT_SCOPE)
+endfunction()
+
+set(command_args)
+if(PORTALOCK_COMMAND)
+  set(command_args --bin portalock --features command)
+  list(APPEND cargo_settings "PORTALOCK_ASSETS=${assets}")
+endif()
+if(PORTALOCK_LTO AND profile STREQUAL "release")
+  # Cargo ignores the setting `lto` for a library whose crate types include rlib, so this run leaves that type out. It has
+  # its own target directory, because it would otherwise replace the command's copy of the library in each build.
+  set(built "${cargo_dir}/lto/${results}")
+  add_cargo_command("${cargo_dir}/lto" rustc --lib --crate-type cdylib --crate-type staticlib)
+  if(PORTALOCK_COMMAND)
+    add_cargo_command("${cargo_dir}" build ${command_args})
+  endif()
+else()
+  set(built "${cargo_dir}/${results}")
+  add_cargo_command("${cargo_dir}" build --lib ${command_args})
 endif()
 
 set(include_dir "${CMAKE_CURRENT_SOURCE_DIR}/include")
@@ -143,8 +174,7 @@ endif()
 add_custom_target(portalock_build ALL
   COMMAND "${CMAKE_COMMAND}" "-DCARGO=${CARGO}" "-DBUILD=${CMAKE_BINARY_DIR}"
           -P "${CMAKE_CURRENT_SOURCE_DIR}/cmake/check-cargo.cmake"
-  COMMAND "${CMAKE_COMMAND}" -E env "CARGO_TARGET_DIR=${cargo_dir}" ${cargo_settings}
-          "${CARGO}" ${cargo_args} ${PORTALOCK_CARGO_ARGS}
+  ${cargo_commands}
   COMMAND "${CMAKE_COMMAND}" -E make_directory "${library_dir}"
   COMMAND "${CMAKE_COMMAND}" -E copy_if_different "${built}/${link_name}" "${shared}"
   COMMAND "${CMAKE_COMMAND}" -E create_symlink "${shared_name}" "${library_dir}/${soname}"
@@ -197,7 +227,7 @@ if(PORTALOCK_INSTALL)
           DESTINATION "${CMAKE_INSTALL_INCLUDEDIR}")
   install(FILES LICENSE DESTINATION "${CMAKE_INSTALL_DOCDIR}")
   if(PORTALOCK_COMMAND)
-    install(PROGRAMS "${built}/portalock" DESTINATION "${CMAKE_INSTALL_BINDIR}")
+    install(PROGRAMS "${cargo_dir}/${results}/portalock" DESTINATION "${CMAKE_INSTALL_BINDIR}")
     install(DIRECTORY "${assets}/" DESTINATION "${CMAKE_INSTALL_MANDIR}/man1"
             FILES_MATCHING PATTERN "*.1")
     # Each shell searches these folders. bash needs a file with the name of the command.

@@ -68,18 +68,21 @@ cmd_bench() {
     need_bench || exit
     # The bench is a package of its own, with other features of some dependencies. In the folder of the command, each would
     # overwrite the library of the other, and cargo would not notice.
-    local build=$TARGET/bench/build profile=release settings=(--release) own
+    local build=$TARGET/bench/build profile=release settings=(--release) own library
     if [[ " $* " == *" --quick "* ]]; then
         # A quick run only shows that the bench works, so it needs no optimised build. It has the features of the tests, and so
         # uses what is compiled for them. An example brings in the dependencies of the tests, and their features.
-        profile=debug settings=(--features tested) own=$TARGET/debug
+        profile=debug settings=(--features tested) own=$TARGET/debug library=$TARGET/debug/deps/libportalock.so
         cargo build --locked --features "command simulation" --example leader --bin portalock || exit
     else
         own=$TARGET/bench/library/release
         export CARGO_PROFILE_RELEASE_DEBUG=false
         cargo build --locked --release --features command --target-dir "${own%/*}" || exit
+        # The bench measures the library of the packages, which has link-time optimisation. CMakeLists.txt explains this command.
+        library=$TARGET/bench/lto/release/libportalock.so
+        cargo rustc --locked --release --lib --crate-type cdylib --crate-type staticlib --target-dir "$TARGET/bench/lto" || exit
     fi
-    dev.d/link-dependencies "$own" "$build/$profile" && build_pairs "$own"/{deps/libportalock.so,portalock} || exit
+    dev.d/link-dependencies "$own" "$build/$profile" && build_pairs "$library" "$own/portalock" || exit
     cargo build --locked "${settings[@]}" --manifest-path bench/Cargo.toml --target-dir "$build" || exit
     [ "$*" != --build ] || return 0
     LD_LIBRARY_PATH=$BENCH_PAIR/lib PORTALOCK_LIBRARY=$BENCH_PAIR/lib/libportalock.so.0 \

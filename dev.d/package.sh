@@ -47,7 +47,7 @@ packed() {
 
 # cmake_for NAME: prints the CMake settings for a build through packaging/cargo.
 cmake_for() {
-    printf '%s\n' "-DCARGO=$PACKING/source/packaging/cargo" -DCMAKE_BUILD_TYPE=Release \
+    printf '%s\n' "-DCARGO=$PACKING/source/packaging/cargo" -DCMAKE_BUILD_TYPE=Release -DPORTALOCK_LTO=ON \
         "-DPORTALOCK_RUST_TARGET=${1/-linux/-unknown-linux}" "-DPORTALOCK_CARGO_TARGET_DIR=$PACKING/cargo-$1"
     [[ $1 != *-darwin ]] || printf '%s\n' -DCMAKE_SYSTEM_NAME=Darwin '-DCMAKE_C_COMPILER=python-zig;cc;-target;aarch64-macos'
 }

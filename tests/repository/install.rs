@@ -7,6 +7,7 @@
 
 mod as_in_the_readme;
 mod from_git;
+mod lto;
 mod static_symbols;
 
 use std::ffi::OsStr;

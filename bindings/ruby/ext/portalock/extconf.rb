@@ -70,7 +70,9 @@ settings = [
 ]
 library = File.join(target, debug ? "debug" : "release", Portalock::Library::PLAIN)
 install_with(
-  quoted("cargo", "build", "--locked", "--lib", "--profile", debug ? "dev" : "release", "--target-dir", target,
+  # `cargo build` would also make an rlib, and cargo then skips link-time optimisation.
+  quoted("cargo", "rustc", "--locked", "--lib", "--crate-type", "cdylib",
+         "--profile", debug ? "dev" : "release", "--target-dir", target,
          "--manifest-path", File.join(CRATE, "Cargo.toml"), *settings.map { |setting| "--config=#{setting}" }),
   "mkdir -p '$(DESTDIR)$(sitearchdir)/portalock'",
   "cp #{quoted(library)} '$(DESTDIR)$(sitearchdir)/portalock/'",
