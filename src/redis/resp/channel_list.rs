@@ -37,29 +37,11 @@ impl ChannelList {
         }
     }
 
-    pub(crate) fn names(&self) -> EncodedNames<'_> {
-        EncodedNames { bytes: &self.bytes, ends: &self.ends }
-    }
-}
-
-impl<const COUNT: usize> From<[Name<'_>; COUNT]> for ChannelList {
-    fn from(names: [Name<'_>; COUNT]) -> Self {
-        let mut list = Self::default();
-        for name in names {
-            list.push(name);
-        }
-        list
-    }
-}
-
-/// The names of a [`ChannelList`], in the form that they have on the wire.
-pub(crate) struct EncodedNames<'a> {
     /// All bulk strings, one after the other.
-    pub(super) bytes: &'a [u8],
-    ends: &'a [usize],
-}
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
 
-impl EncodedNames<'_> {
     pub(crate) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
@@ -72,6 +54,16 @@ impl EncodedNames<'_> {
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let mut start = 0;
         self.ends.iter().map(move |&end| &self.bytes[std::mem::replace(&mut start, end)..end])
+    }
+}
+
+impl<const COUNT: usize> From<[Name<'_>; COUNT]> for ChannelList {
+    fn from(names: [Name<'_>; COUNT]) -> Self {
+        let mut list = Self::default();
+        for name in names {
+            list.push(name);
+        }
+        list
     }
 }
 
@@ -102,7 +94,7 @@ mod tests {
         list.push_numbered(&NumberedChannels::of_sizes(plain), 1..=MAX_PERMITS);
         list.push_numbered(&NumberedChannels::of_slots(plain), 0..MAX_PERMITS);
         let mut commands = Commands::of(plain);
-        commands.which_of_unused(&list.names());
+        commands.which_of_unused(&list);
         let sizes = (1..=MAX_PERMITS).map(|size| Role::Size(Shape::Semaphore(size)));
         let roles = [Role::Plain].into_iter().chain(sizes).chain((0..MAX_PERMITS).map(Role::Slot));
         (commands, roles.map(|role| role.channel_under(plain)).collect())

@@ -2,7 +2,7 @@
 //! answers each acquire and each release in the same way. It is much faster to compare its bytes
 //! than to parse them.
 
-use super::channel_list::EncodedNames;
+use super::channel_list::ChannelList;
 use super::writer::{header, name};
 use crate::protocol::Name;
 
@@ -115,12 +115,12 @@ impl ExpectedReplies {
     /// unread rest of a pub/sub message must never look like one. Other replies contain a random id
     /// for that. This reply needs no id, because it has line breaks, which none of the library's
     /// messages contains.
-    pub(super) fn unfollowed(&mut self, channels: &EncodedNames<'_>) {
+    pub(super) fn unfollowed(&mut self, channels: &ChannelList) {
         const ZERO: &[u8] = b":0\r\n";
         self.outcome = Some(ExpectedOutcome::Unfollowed(channels.len()));
         self.commands += 1;
         header(&mut self.text, b'*', channels.len() * 2);
-        self.text.reserve(channels.bytes.len() + channels.len() * ZERO.len());
+        self.text.reserve(channels.bytes().len() + channels.len() * ZERO.len());
         for channel in channels.iter() {
             self.text.extend_from_slice(channel);
             self.text.extend_from_slice(ZERO);
