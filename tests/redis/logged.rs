@@ -13,9 +13,11 @@ thread_local! {
     static HOOK: RefCell<Option<Hook>> = const { RefCell::new(None) };
 }
 
+static HOOK_OF_ANY_THREAD: Mutex<Option<Hook>> = Mutex::new(None);
+
 struct Hook {
     message: &'static str,
-    run: Box<dyn FnOnce()>,
+    run: Box<dyn FnOnce() + Send>,
 }
 
 struct Line {
@@ -40,7 +42,9 @@ impl Log for Recorder {
 
     fn log(&self, record: &Record) {
         let is_due = |hook: &mut Hook| record.args().as_str() == Some(hook.message);
-        if let Ok(Some(hook)) = HOOK.try_with(|hook| hook.borrow_mut().take_if(is_due)) {
+        let own = HOOK.try_with(|hook| hook.borrow_mut().take_if(is_due)).ok().flatten();
+        let hook = own.or_else(|| HOOK_OF_ANY_THREAD.lock().unwrap().take_if(is_due));
+        if let Some(hook) = hook {
             (hook.run)();
         }
         // Other tests acquire and release without a pause. Their lines would fill the memory.
@@ -63,8 +67,14 @@ pub fn begin() {
 }
 
 /// Runs a function inside the library's call, when this thread next logs the message.
-pub fn run_in_this_thread_at(message: &'static str, run: impl FnOnce() + 'static) {
+pub fn run_in_this_thread_at(message: &'static str, run: impl FnOnce() + Send + 'static) {
     HOOK.set(Some(Hook { message, run: Box::new(run) }));
+}
+
+/// Like [`run_in_this_thread_at`], but in whichever thread logs the message first. The test has to
+/// run alone in its process.
+pub fn run_in_any_thread_at(message: &'static str, run: impl FnOnce() + Send + 'static) {
+    *HOOK_OF_ANY_THREAD.lock().unwrap() = Some(Hook { message, run: Box::new(run) });
 }
 
 /// The level of each line that has this text.

@@ -3,6 +3,7 @@
 mod bystanders;
 mod heirs;
 mod load;
+mod writes;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
