@@ -1,7 +1,7 @@
 //! When a shared connection under load writes its joins and releases, and who waits for them.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Instant;
 
 use portalock::{Client, ClientOptions, EventKind, Lock, Mode, Status, Wait};
@@ -12,16 +12,22 @@ use crate::support::proxy::{Direction, Proxy};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, logged, ms, seldom_checked_lock, sharing_client};
 
-/// Stops the keep-alive thread in the middle of a round, until the result is dropped.
-fn stall_keep_alive(server: &Server) -> Sender<()> {
+/// Stops the thread that logs the next grant, until the sender is dropped. The receiver reports
+/// that the thread has stopped.
+fn stall_at_next_grant() -> (Sender<()>, Receiver<()>) {
     let (stalls, has_stalled) = channel();
     let (resume, resumes) = channel();
-    let locks = [seldom_checked_lock(&client(&server.url()), "stall")];
-    // That thread runs a started acquire, and logs its grant.
     logged::run_in_any_thread_at("acquired", move || {
         stalls.send(()).unwrap();
         let _ = resumes.recv();
     });
+    (resume, has_stalled)
+}
+
+/// Stops the keep-alive thread in the middle of a round, until the result is dropped.
+fn stall_keep_alive(server: &Server) -> Sender<()> {
+    let locks = [seldom_checked_lock(&client(&server.url()), "stall")];
+    let (resume, has_stalled) = stall_at_next_grant();
     let results = start_all(&locks, Mode::Exclusive, Wait::Forever);
     has_stalled.recv_timeout(LONG).unwrap();
     std::thread::spawn(move || {
@@ -108,15 +114,17 @@ fn a_release_does_not_wait_for_the_keep_alive_thread() {
         let (joins, joiner) = channel();
         let lock = late.clone();
         logged::run_in_this_thread_at("acquired", move || {
-            joins.send(std::thread::spawn(move || lock.acquire(Wait::For(LONG)))).unwrap();
+            joins
+                .send(std::thread::spawn(move || lock.begin_acquire(None, Wait::Forever)))
+                .unwrap();
             std::thread::sleep(ms(200));
         });
         held.release().unwrap();
         assert!(wait_until(LONG / 4, || server.members("held") == 0));
 
         drop(stall);
-        joiner.try_recv().unwrap().join().unwrap().unwrap();
-        expect_grants(&sharing, burst.len());
+        let is_held = joiner.try_recv().unwrap().join().unwrap().unwrap();
+        expect_grants(&sharing, burst.len() + usize::from(!is_held));
     });
 }
 
@@ -136,5 +144,43 @@ fn begin_acquire_waits_for_its_answer_under_load_unless_the_lock_is_in_use() {
         // A busy machine can delay any one of these calls.
         assert!((0..100).any(|_| time_of_begin("held") < ms(3)));
         drop(stall);
+    });
+}
+
+#[test]
+fn a_blocking_acquire_writes_its_own_join_under_load() {
+    alone(|| {
+        let server = Server::start();
+        let (sharing, _held) = holding(&server);
+        let stall = stall_keep_alive(&server);
+        let _burst = burst(&server, &sharing);
+        let free = seldom_checked_lock(&sharing, "free");
+        let caller = std::thread::spawn(move || free.acquire(Wait::For(LONG)).map(|()| free));
+        assert!(wait_until(LONG / 4, || server.members("free") == 1));
+        drop(stall);
+        caller.join().unwrap().unwrap();
+    });
+}
+
+/// Otherwise an acquire that is started later, on another connection, would overtake it.
+#[test]
+fn without_load_a_started_acquire_is_written_before_the_next_one_begins() {
+    alone(|| {
+        let server = Server::start();
+        let (sharing, _held) = holding(&server);
+        let other = sharing_client(&server.url());
+        let readers = [(); 2].map(|()| seldom_checked_lock(&other, "read"));
+        readers[0].acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap();
+
+        // Both acquires begin in one round. The second reader is granted without a round trip.
+        let stall = stall_keep_alive(&server);
+        let first = [seldom_checked_lock(&sharing, "first")];
+        let _first = start_all(&first, Mode::Exclusive, Wait::Forever);
+        let _second = start_all(&readers[1..], Mode::Shared, Wait::Forever);
+        let (next_stall, has_stalled) = stall_at_next_grant();
+        drop(stall);
+        has_stalled.recv_timeout(LONG).unwrap();
+        assert!(wait_until(LONG / 4, || server.members("first") == 1));
+        drop(next_stall);
     });
 }
