@@ -129,20 +129,24 @@ fn a_release_does_not_wait_for_the_keep_alive_thread() {
 }
 
 #[test]
-fn begin_acquire_waits_for_its_answer_under_load_unless_the_lock_is_in_use() {
+fn begin_acquire_waits_for_its_answer_under_load_only_if_it_has_joined() {
     alone(|| {
         let server = Server::start();
         let (sharing, _held) = holding(&server);
         let stall = stall_keep_alive(&server);
         let mut locks = burst(&server, &sharing);
-        let mut time_of_begin = |name: &str| {
+        let mut time_of_begin = |name: &str, mode| {
             let begun = Instant::now();
-            locks.push(begin(&sharing, name));
+            let lock = seldom_checked_lock(&sharing, name);
+            assert!(!lock.begin_acquire(Some(mode), Wait::Forever).unwrap());
+            locks.push(lock);
             begun.elapsed()
         };
-        assert!(time_of_begin("free") >= ms(3));
+        assert!(time_of_begin("free", Mode::Exclusive) >= ms(3));
         // A busy machine can delay any one of these calls.
-        assert!((0..100).any(|_| time_of_begin("held") < ms(3)));
+        assert!((0..100).any(|_| time_of_begin("held", Mode::Exclusive) < ms(3)));
+        // Only the first reader joins. The others follow it, and so have no answer to wait for.
+        assert!((0..100).any(|_| time_of_begin("read", Mode::Shared) < ms(3)));
         drop(stall);
     });
 }
