@@ -197,8 +197,8 @@ impl Lock {
     /// `false` means that the acquire continues, and that the event queue of the client gets its
     /// result.
     ///
-    /// The calling thread asks the server itself, so a free lock usually needs no change of threads.
-    /// The call returns early if the lock turns out to be in use.
+    /// The calling thread asks the server itself. So a free lock needs no change of threads, and
+    /// the thread does not block for a lock that is in use.
     ///
     /// # Errors
     /// No event follows if this function fails.

@@ -1,10 +1,8 @@
-//! When a shared connection under load writes its joins and releases, and who waits for them.
+//! When a shared connection under load writes its joins and releases.
 
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::Instant;
 
-use portalock::{Client, ClientOptions, EventKind, Lock, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Status, Wait};
 
 use super::load::{expect_all, start_all};
 use crate::support::process::alone;
@@ -43,15 +41,33 @@ fn begin(sharing: &Client, name: &str) -> Lock {
     lock
 }
 
-/// Begins more acquires than it takes to put a connection under load. The first join is written and
-/// answered, but nobody has read its reply. The last one is left to the stalled keep-alive thread.
+/// Puts the connection under load: the server answers these acquires, but nobody reads the replies
+/// while the keep-alive thread is stalled.
 fn burst(server: &Server, sharing: &Client) -> Vec<Lock> {
     server.stop();
     let locks = Vec::from_iter((0..20).map(|n| begin(sharing, &format!("burst-{n}"))));
     server.cont();
-    assert!(wait_until(LONG, || server.members("burst-0") == 1));
-    assert!(!wait_until(ms(100), || server.members("burst-19") == 1));
+    assert!(wait_until(LONG, || server.members("burst-19") == 1));
     locks
+}
+
+/// Starts an acquire, and stalls the keep-alive thread later in the round in which it joins.
+fn start_and_stall(server: &Server, lock: &[Lock]) -> Sender<()> {
+    let other = sharing_client(&server.url());
+    let readers = [(); 2].map(|()| seldom_checked_lock(&other, "read"));
+    readers[0].acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap();
+    // Both acquires begin in one round. The second reader is granted without a round trip.
+    let stall = stall_keep_alive(server);
+    start_all(lock, Mode::Exclusive, Wait::Forever);
+    let results = start_all(&readers[1..], Mode::Shared, Wait::Forever);
+    let (resume, has_stalled) = stall_at_next_grant();
+    drop(stall);
+    has_stalled.recv_timeout(LONG).unwrap();
+    std::thread::spawn(move || {
+        expect_all(&results, 1, Status::Ok);
+        drop(readers);
+    });
+    resume
 }
 
 fn expect_grants(sharing: &Client, count: usize) {
@@ -73,7 +89,7 @@ fn holding(server: &Server) -> (Client, Lock) {
 
 /// No reply arrives and no timer is due, so only the end of the round can cause the write.
 #[test]
-fn a_join_is_written_when_the_keep_alive_thread_ends_its_round() {
+fn under_load_a_started_acquire_is_written_when_the_keep_alive_thread_ends_its_round() {
     alone(|| {
         logged::begin();
         let server = Server::start();
@@ -89,13 +105,13 @@ fn a_join_is_written_when_the_keep_alive_thread_ends_its_round() {
         let load = Vec::from_iter((0..20).map(|n| begin(&sharing, &format!("load-{n}"))));
         assert!(wait_until(LONG, || server.members("load-19") == 1));
 
-        let stall = stall_keep_alive(&server);
-        let _last = begin(&sharing, "last");
+        let last = [seldom_checked_lock(&sharing, "last")];
+        let stall = start_and_stall(&server, &last);
         assert!(!wait_until(ms(100), || server.members("last") == 1));
         drop(stall);
         assert!(wait_until(LONG / 8, || server.members("last") == 1));
         path.resume();
-        expect_grants(&sharing, load.len() + 1);
+        expect_grants(&sharing, load.len());
     });
 }
 
@@ -107,47 +123,34 @@ fn a_release_does_not_wait_for_the_keep_alive_thread() {
         let server = Server::start();
         let (sharing, held) = holding(&server);
         let stall = stall_keep_alive(&server);
-        let burst = burst(&server, &sharing);
+        let _burst = burst(&server, &sharing);
 
-        // The release first reads the unread grant, and logs it under the connection's mutex.
-        let late = Arc::new(seldom_checked_lock(&sharing, "late"));
-        let (joins, joiner) = channel();
-        let lock = late.clone();
-        logged::run_in_this_thread_at("acquired", move || {
-            joins
-                .send(std::thread::spawn(move || lock.begin_acquire(None, Wait::Forever)))
+        // A lock set joins on its caller's thread. These joins are not written, so the connection
+        // stays under load after the release has read all replies.
+        let acquire_set = move |n: u32| {
+            let names = [format!("set-{n}-a"), format!("set-{n}-b")];
+            let set = sharing
+                .lock_set(names.map(|name| (name, Mode::Exclusive)), LockOptions::new())
                 .unwrap();
+            std::thread::spawn(move || set.acquire(Wait::For(LONG)))
+        };
+        let mut callers = Vec::from_iter((0..6).map(&acquire_set));
+        assert!(!wait_until(ms(200), || server.members("set-0-a") == 1));
+
+        // The release logs the unread grants under the connection's mutex.
+        let (joins, joiner) = channel();
+        logged::run_in_this_thread_at("acquired", move || {
+            joins.send(acquire_set(6)).unwrap();
             std::thread::sleep(ms(200));
         });
         held.release().unwrap();
         assert!(wait_until(LONG / 4, || server.members("held") == 0));
 
         drop(stall);
-        let is_held = joiner.try_recv().unwrap().join().unwrap().unwrap();
-        expect_grants(&sharing, burst.len() + usize::from(!is_held));
-    });
-}
-
-#[test]
-fn begin_acquire_waits_for_its_answer_under_load_only_if_it_has_joined() {
-    alone(|| {
-        let server = Server::start();
-        let (sharing, _held) = holding(&server);
-        let stall = stall_keep_alive(&server);
-        let mut locks = burst(&server, &sharing);
-        let mut time_of_begin = |name: &str, mode| {
-            let begun = Instant::now();
-            let lock = seldom_checked_lock(&sharing, name);
-            assert!(!lock.begin_acquire(Some(mode), Wait::Forever).unwrap());
-            locks.push(lock);
-            begun.elapsed()
-        };
-        assert!(time_of_begin("free", Mode::Exclusive) >= ms(3));
-        // A busy machine can delay any one of these calls.
-        assert!((0..100).any(|_| time_of_begin("held", Mode::Exclusive) < ms(3)));
-        // Only the first reader joins. The others follow it, and so have no answer to wait for.
-        assert!((0..100).any(|_| time_of_begin("read", Mode::Shared) < ms(3)));
-        drop(stall);
+        callers.push(joiner.try_recv().unwrap());
+        for caller in callers {
+            caller.join().unwrap().unwrap();
+        }
     });
 }
 
@@ -172,19 +175,9 @@ fn without_load_a_started_acquire_is_written_before_the_next_one_begins() {
     alone(|| {
         let server = Server::start();
         let (sharing, _held) = holding(&server);
-        let other = sharing_client(&server.url());
-        let readers = [(); 2].map(|()| seldom_checked_lock(&other, "read"));
-        readers[0].acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap();
-
-        // Both acquires begin in one round. The second reader is granted without a round trip.
-        let stall = stall_keep_alive(&server);
         let first = [seldom_checked_lock(&sharing, "first")];
-        let _first = start_all(&first, Mode::Exclusive, Wait::Forever);
-        let _second = start_all(&readers[1..], Mode::Shared, Wait::Forever);
-        let (next_stall, has_stalled) = stall_at_next_grant();
-        drop(stall);
-        has_stalled.recv_timeout(LONG).unwrap();
+        let stall = start_and_stall(&server, &first);
         assert!(wait_until(LONG / 4, || server.members("first") == 1));
-        drop(next_stall);
+        drop(stall);
     });
 }
