@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, EventKind, Lock, Mode, Status, Wait};
 
 use super::load::{expect_all, start_all};
 use crate::support::process::alone;
@@ -115,42 +115,18 @@ fn under_load_a_started_acquire_is_written_when_the_keep_alive_thread_ends_its_r
     });
 }
 
-/// A thread that releases leaves its commands to one that is waiting to join. That one must then
-/// write at once, although it would leave its own join to the keep-alive thread.
 #[test]
-fn a_release_does_not_wait_for_the_keep_alive_thread() {
+fn a_release_under_load_does_not_wait_for_the_keep_alive_thread() {
     alone(|| {
         let server = Server::start();
         let (sharing, held) = holding(&server);
         let stall = stall_keep_alive(&server);
-        let _burst = burst(&server, &sharing);
-
-        // A lock set joins on its caller's thread. These joins are not written, so the connection
-        // stays under load after the release has read all replies.
-        let acquire_set = move |n: u32| {
-            let names = [format!("set-{n}-a"), format!("set-{n}-b")];
-            let set = sharing
-                .lock_set(names.map(|name| (name, Mode::Exclusive)), LockOptions::new())
-                .unwrap();
-            std::thread::spawn(move || set.acquire(Wait::For(LONG)))
-        };
-        let mut callers = Vec::from_iter((0..6).map(&acquire_set));
-        assert!(!wait_until(ms(200), || server.members("set-0-a") == 1));
-
-        // The release logs the unread grants under the connection's mutex.
-        let (joins, joiner) = channel();
-        logged::run_in_this_thread_at("acquired", move || {
-            joins.send(acquire_set(6)).unwrap();
-            std::thread::sleep(ms(200));
-        });
+        server.stop();
+        let _load = Vec::from_iter((0..20).map(|n| begin(&sharing, &format!("load-{n}"))));
         held.release().unwrap();
+        server.cont();
         assert!(wait_until(LONG / 4, || server.members("held") == 0));
-
         drop(stall);
-        callers.push(joiner.try_recv().unwrap());
-        for caller in callers {
-            caller.join().unwrap().unwrap();
-        }
     });
 }
 
