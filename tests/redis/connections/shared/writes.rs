@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use portalock::{Client, ClientOptions, EventKind, Lock, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Status, Wait};
 
 use super::load::{expect_all, start_all};
 use crate::support::process::alone;
@@ -35,19 +35,27 @@ fn stall_keep_alive(server: &Server) -> Sender<()> {
     resume
 }
 
-fn begin(sharing: &Client, name: &str) -> Lock {
-    let lock = seldom_checked_lock(sharing, name);
-    assert!(!lock.begin_acquire(None, Wait::Forever).unwrap(), "{name} cannot have its answer");
-    lock
+/// The name of the last lock that [`begin_load`] asks for.
+const LAST_OF_LOAD: &str = "load-19";
+
+/// Puts the connection under load with twenty acquires. The caller keeps their replies from
+/// arriving during this call.
+fn begin_load(sharing: &Client) -> Vec<Lock> {
+    let begin = |n| {
+        let lock = seldom_checked_lock(sharing, &format!("load-{n}"));
+        assert!(!lock.begin_acquire(None, Wait::Forever).unwrap(), "{n} cannot have its answer");
+        lock
+    };
+    (0..20).map(begin).collect()
 }
 
-/// Puts the connection under load: the server answers these acquires, but nobody reads the replies
-/// while the keep-alive thread is stalled.
-fn burst(server: &Server, sharing: &Client) -> Vec<Lock> {
+/// Like [`begin_load`], but the server has granted the locks. Nobody reads the replies while the
+/// keep-alive thread is stalled.
+fn unread_grants(server: &Server, sharing: &Client) -> Vec<Lock> {
     server.stop();
-    let locks = Vec::from_iter((0..20).map(|n| begin(sharing, &format!("burst-{n}"))));
+    let locks = begin_load(sharing);
     server.cont();
-    assert!(wait_until(LONG, || server.members("burst-19") == 1));
+    assert!(wait_until(LONG, || server.members(LAST_OF_LOAD) == 1));
     locks
 }
 
@@ -102,8 +110,8 @@ fn under_load_a_started_acquire_is_written_when_the_keep_alive_thread_ends_its_r
         let held = seldom_checked_lock(&sharing, "held");
         held.acquire(Wait::For(LONG)).unwrap();
         path.hold_back(&[Direction::ToClient]);
-        let load = Vec::from_iter((0..20).map(|n| begin(&sharing, &format!("load-{n}"))));
-        assert!(wait_until(LONG, || server.members("load-19") == 1));
+        let load = begin_load(&sharing);
+        assert!(wait_until(LONG, || server.members(LAST_OF_LOAD) == 1));
 
         let last = [seldom_checked_lock(&sharing, "last")];
         let stall = start_and_stall(&server, &last);
@@ -122,11 +130,38 @@ fn a_release_under_load_does_not_wait_for_the_keep_alive_thread() {
         let (sharing, held) = holding(&server);
         let stall = stall_keep_alive(&server);
         server.stop();
-        let _load = Vec::from_iter((0..20).map(|n| begin(&sharing, &format!("load-{n}"))));
+        let _load = begin_load(&sharing);
         held.release().unwrap();
         server.cont();
         assert!(wait_until(LONG / 4, || server.members("held") == 0));
         drop(stall);
+    });
+}
+
+/// A thread that releases leaves its commands to one that is waiting to join. That thread must then
+/// write at once, although it would leave a semaphore's join to the keep-alive thread.
+#[test]
+fn a_release_that_is_left_to_a_joining_thread_does_not_wait_for_the_keep_alive_thread() {
+    alone(|| {
+        let server = Server::start();
+        let (sharing, held) = holding(&server);
+        // Only locks with the same timeouts share a connection.
+        let mut options = LockOptions::new();
+        options.session_timeout(ms(40_000)).unwrap();
+        let permit = sharing.semaphore("permits", 2, options).unwrap();
+        let stall = stall_keep_alive(&server);
+        let _load = unread_grants(&server, &sharing);
+
+        // The release logs the unread grants while it has the connection's mutex.
+        let (joins, joiner) = channel();
+        logged::run_in_this_thread_at("acquired", move || {
+            joins.send(std::thread::spawn(move || permit.acquire(Wait::For(LONG)))).unwrap();
+            std::thread::sleep(ms(200));
+        });
+        held.release().unwrap();
+        assert!(wait_until(LONG / 4, || server.members("held") == 0));
+        drop(stall);
+        joiner.try_recv().unwrap().join().unwrap().unwrap();
     });
 }
 
@@ -136,7 +171,7 @@ fn a_blocking_acquire_writes_its_own_join_under_load() {
         let server = Server::start();
         let (sharing, _held) = holding(&server);
         let stall = stall_keep_alive(&server);
-        let _burst = burst(&server, &sharing);
+        let _load = unread_grants(&server, &sharing);
         let free = seldom_checked_lock(&sharing, "free");
         let caller = std::thread::spawn(move || free.acquire(Wait::For(LONG)).map(|()| free));
         assert!(wait_until(LONG / 4, || server.members("free") == 1));
