@@ -95,6 +95,13 @@ fn holding(server: &Server) -> (Client, Lock) {
     (sharing, held)
 }
 
+/// A semaphore with the timeouts of [`seldom_checked_lock`], so that both use the same connection.
+fn seldom_checked_semaphore(sharing: &Client, name: &str) -> Lock {
+    let mut options = LockOptions::new();
+    options.session_timeout(ms(40_000)).unwrap();
+    sharing.semaphore(name, 2, options).unwrap()
+}
+
 /// No reply arrives and no timer is due, so only the end of the round can cause the write.
 #[test]
 fn under_load_a_started_acquire_is_written_when_the_keep_alive_thread_ends_its_round() {
@@ -145,10 +152,7 @@ fn a_release_that_is_left_to_a_joining_thread_does_not_wait_for_the_keep_alive_t
     alone(|| {
         let server = Server::start();
         let (sharing, held) = holding(&server);
-        // Only locks with the same timeouts share a connection.
-        let mut options = LockOptions::new();
-        options.session_timeout(ms(40_000)).unwrap();
-        let permit = sharing.semaphore("permits", 2, options).unwrap();
+        let permit = seldom_checked_semaphore(&sharing, "gpu");
         let stall = stall_keep_alive(&server);
         let _load = unread_grants(&server, &sharing);
 
@@ -190,5 +194,24 @@ fn without_load_a_started_acquire_is_written_before_the_next_one_begins() {
         let stall = start_and_stall(&server, &first);
         assert!(wait_until(LONG / 4, || server.members("first") == 1));
         drop(stall);
+    });
+}
+
+/// If the join waited for the keep-alive thread, a stall of the process would count as silence of
+/// the server. The connection would then be closed, and its locks lost.
+#[test]
+fn on_a_quiet_connection_a_semaphore_writes_its_join_at_once() {
+    alone(|| {
+        let server = Server::start();
+        let (sharing, held) = holding(&server);
+        let permit = seldom_checked_semaphore(&sharing, "gpu");
+        let stall = stall_keep_alive(&server);
+        sharing.flush(LONG).unwrap();
+        let caller = std::thread::spawn(move || permit.acquire(Wait::For(LONG)));
+        let has_joined = || !server.run::<Vec<String>>(&["PUBSUB", "CHANNELS", "gpu*"]).is_empty();
+        assert!(wait_until(LONG / 4, has_joined));
+        drop(stall);
+        caller.join().unwrap().unwrap();
+        held.release().unwrap();
     });
 }
