@@ -24,6 +24,6 @@ mod witness;
 
 pub(crate) use connector::Via;
 pub(crate) use credentials::LoginRetry;
-pub(crate) use driver::caller::{Batching, Joiner, ReplyReader, Service, ServingThread};
+pub(crate) use driver::caller::{Joiner, ReplyReader, Service, ServingThread};
 pub(crate) use driver::{Connection, SUSPENDED_AFTER};
 pub(crate) use pool::Pool;

@@ -1,6 +1,8 @@
 //! When a shared connection under load writes its joins and releases.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::sleep;
+use std::time::Duration;
 
 use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Status, Wait};
 
@@ -9,6 +11,9 @@ use crate::support::process::alone;
 use crate::support::proxy::{Direction, Proxy};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, logged, ms, seldom_checked_lock, sharing_client};
+
+/// How long a stall lasts. After 200 ms, a join first reads the replies that have arrived.
+const STALL: Duration = Duration::from_millis(250);
 
 /// Stops the thread that logs the next grant, until the sender is dropped. The receiver reports
 /// that the thread has stopped.
@@ -35,14 +40,11 @@ fn stall_keep_alive(server: &Server) -> Sender<()> {
     resume
 }
 
-/// The name of the last lock that [`begin_load`] asks for.
-const LAST_OF_LOAD: &str = "load-19";
-
 /// Puts the connection under load with twenty acquires. The caller keeps their replies from
 /// arriving during this call.
-fn begin_load(sharing: &Client) -> Vec<Lock> {
+fn begin_load(sharing: &Client, prefix: &str) -> Vec<Lock> {
     let begin = |n| {
-        let lock = seldom_checked_lock(sharing, &format!("load-{n}"));
+        let lock = seldom_checked_lock(sharing, &format!("{prefix}-{n}"));
         assert!(!lock.begin_acquire(None, Wait::Forever).unwrap(), "{n} cannot have its answer");
         lock
     };
@@ -53,9 +55,9 @@ fn begin_load(sharing: &Client) -> Vec<Lock> {
 /// keep-alive thread is stalled.
 fn unread_grants(server: &Server, sharing: &Client) -> Vec<Lock> {
     server.stop();
-    let locks = begin_load(sharing);
+    let locks = begin_load(sharing, "load");
     server.cont();
-    assert!(wait_until(LONG, || server.members(LAST_OF_LOAD) == 1));
+    assert!(wait_until(LONG, || server.members("load-19") == 1));
     locks
 }
 
@@ -86,20 +88,22 @@ fn expect_grants(sharing: &Client, count: usize) {
 }
 
 /// Returns a client with an event queue, and a lock that it holds.
-fn holding(server: &Server) -> (Client, Lock) {
+fn holding(url: &str) -> (Client, Lock) {
     logged::begin();
-    let sharing = sharing_client(&server.url());
+    let sharing = sharing_client(url);
     sharing.event_descriptor().unwrap();
     let held = seldom_checked_lock(&sharing, "held");
     held.acquire(Wait::For(LONG)).unwrap();
     (sharing, held)
 }
 
-/// A semaphore with the timeouts of [`seldom_checked_lock`], so that both use the same connection.
-fn seldom_checked_semaphore(sharing: &Client, name: &str) -> Lock {
+/// A lock set joins on its caller's thread, but leaves the replies to the keep-alive thread. This
+/// one has the timeouts of [`seldom_checked_lock`], so that both use the same connection.
+fn seldom_checked_set(sharing: &Client) -> Lock {
     let mut options = LockOptions::new();
     options.session_timeout(ms(40_000)).unwrap();
-    sharing.semaphore(name, 2, options).unwrap()
+    // The join of a second lock could write that of the first, and so hide a delay.
+    sharing.lock_set([("in-set", Mode::Exclusive)], options).unwrap()
 }
 
 /// No reply arrives and no timer is due, so only the end of the round can cause the write.
@@ -117,8 +121,8 @@ fn under_load_a_started_acquire_is_written_when_the_keep_alive_thread_ends_its_r
         let held = seldom_checked_lock(&sharing, "held");
         held.acquire(Wait::For(LONG)).unwrap();
         path.hold_back(&[Direction::ToClient]);
-        let load = begin_load(&sharing);
-        assert!(wait_until(LONG, || server.members(LAST_OF_LOAD) == 1));
+        let load = begin_load(&sharing, "load");
+        assert!(wait_until(LONG, || server.members("load-19") == 1));
 
         let last = [seldom_checked_lock(&sharing, "last")];
         let stall = start_and_stall(&server, &last);
@@ -134,11 +138,12 @@ fn under_load_a_started_acquire_is_written_when_the_keep_alive_thread_ends_its_r
 fn a_release_under_load_does_not_wait_for_the_keep_alive_thread() {
     alone(|| {
         let server = Server::start();
-        let (sharing, held) = holding(&server);
+        let (sharing, held) = holding(&server.url());
         let stall = stall_keep_alive(&server);
         server.stop();
-        let _load = begin_load(&sharing);
-        held.release().unwrap();
+        let _load = begin_load(&sharing, "load");
+        // A plain release would wait for the stopped server if the steps above were slow.
+        held.release_nowait().unwrap();
         server.cont();
         assert!(wait_until(LONG / 4, || server.members("held") == 0));
         drop(stall);
@@ -146,26 +151,44 @@ fn a_release_under_load_does_not_wait_for_the_keep_alive_thread() {
 }
 
 /// A thread that releases leaves its commands to one that is waiting to join. That thread must then
-/// write at once, although it would leave a semaphore's join to the keep-alive thread.
+/// write at once, although it would leave its own join to the keep-alive thread.
 #[test]
 fn a_release_that_is_left_to_a_joining_thread_does_not_wait_for_the_keep_alive_thread() {
     alone(|| {
         let server = Server::start();
-        let (sharing, held) = holding(&server);
-        let permit = seldom_checked_semaphore(&sharing, "gpu");
+        let path = Proxy::before(server.port());
+        let (sharing, held) = holding(&path.url());
+        let set = seldom_checked_set(&sharing);
         let stall = stall_keep_alive(&server);
-        let _load = unread_grants(&server, &sharing);
 
-        // The release logs the unread grants while it has the connection's mutex.
-        let (joins, joiner) = channel();
-        logged::run_in_this_thread_at("acquired", move || {
-            joins.send(std::thread::spawn(move || permit.acquire(Wait::For(LONG)))).unwrap();
-            std::thread::sleep(ms(200));
+        // The release will read the first grants, and the other acquires keep up the load.
+        path.hold_back(&[Direction::ToClient]);
+        let _granted = begin_load(&sharing, "granted");
+        assert!(wait_until(LONG, || server.members("granted-19") == 1));
+        server.stop();
+        let _unanswered = begin_load(&sharing, "unanswered");
+        path.resume();
+        sleep(STALL);
+
+        // The release logs those grants while it has the connection's mutex. On a slow machine
+        // they may arrive too late, and the other thread then joins after the release.
+        let (after_release, may_join) = channel();
+        let during_release = after_release.clone();
+        let joiner = std::thread::spawn(move || {
+            may_join.recv().unwrap();
+            set.acquire(Wait::For(LONG))
         });
-        held.release().unwrap();
+        logged::run_in_this_thread_at("acquired", move || {
+            let _ = during_release.send(());
+            sleep(STALL);
+        });
+        held.release_nowait().unwrap();
+        let _ = after_release.send(());
+        sleep(STALL);
+        server.cont();
         assert!(wait_until(LONG / 4, || server.members("held") == 0));
         drop(stall);
-        joiner.try_recv().unwrap().join().unwrap().unwrap();
+        joiner.join().unwrap().unwrap();
     });
 }
 
@@ -173,7 +196,7 @@ fn a_release_that_is_left_to_a_joining_thread_does_not_wait_for_the_keep_alive_t
 fn a_blocking_acquire_writes_its_own_join_under_load() {
     alone(|| {
         let server = Server::start();
-        let (sharing, _held) = holding(&server);
+        let (sharing, _held) = holding(&server.url());
         let stall = stall_keep_alive(&server);
         let _load = unread_grants(&server, &sharing);
         let free = seldom_checked_lock(&sharing, "free");
@@ -189,7 +212,7 @@ fn a_blocking_acquire_writes_its_own_join_under_load() {
 fn without_load_a_started_acquire_is_written_before_the_next_one_begins() {
     alone(|| {
         let server = Server::start();
-        let (sharing, _held) = holding(&server);
+        let (sharing, _held) = holding(&server.url());
         let first = [seldom_checked_lock(&sharing, "first")];
         let stall = start_and_stall(&server, &first);
         assert!(wait_until(LONG / 4, || server.members("first") == 1));
@@ -200,18 +223,21 @@ fn without_load_a_started_acquire_is_written_before_the_next_one_begins() {
 /// If the join waited for the keep-alive thread, a stall of the process would count as silence of
 /// the server. The connection would then be closed, and its locks lost.
 #[test]
-fn on_a_quiet_connection_a_semaphore_writes_its_join_at_once() {
+fn a_join_is_written_at_once_if_the_server_has_answered_all_earlier_commands() {
     alone(|| {
-        let server = Server::start();
-        let (sharing, held) = holding(&server);
-        let permit = seldom_checked_semaphore(&sharing, "gpu");
-        let stall = stall_keep_alive(&server);
-        sharing.flush(LONG).unwrap();
-        let caller = std::thread::spawn(move || permit.acquire(Wait::For(LONG)));
-        let has_joined = || !server.run::<Vec<String>>(&["PUBSUB", "CHANNELS", "gpu*"]).is_empty();
-        assert!(wait_until(LONG / 4, has_joined));
-        drop(stall);
-        caller.join().unwrap().unwrap();
-        held.release().unwrap();
+        for has_unread_replies in [false, true] {
+            let server = Server::start();
+            let (sharing, held) = holding(&server.url());
+            let set = seldom_checked_set(&sharing);
+            let stall = stall_keep_alive(&server);
+            // The connection seems to be under load, until the join reads the overdue replies.
+            let _load = has_unread_replies.then(|| unread_grants(&server, &sharing));
+            sleep(STALL);
+            let caller = std::thread::spawn(move || set.acquire(Wait::For(LONG)));
+            assert!(wait_until(LONG / 4, || server.members("in-set") == 1), "{has_unread_replies}");
+            drop(stall);
+            caller.join().unwrap().unwrap();
+            held.release().unwrap();
+        }
     });
 }
