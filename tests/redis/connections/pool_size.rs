@@ -58,26 +58,31 @@ fn churn(server: &Server, client: &Client, rounds: usize) {
 }
 
 #[cfg(target_os = "linux")]
-fn assert_only_heavy_churn_spares_ports(server: &Server, client: &Client) {
+fn blocked_ports_after_churn(server: &Server, client: &Client, rounds: usize) -> usize {
     const TIME_WAIT: &str = "06";
-    let blocked_after = |rounds| {
-        churn(server, client, rounds);
-        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
-        sockets.matches(&format!(":{:04X} {TIME_WAIT} ", server.open_port())).count()
-    };
-    assert!(blocked_after(1) > 20, "a quiet client closes first");
-    let before = blocked_after(10);
+    churn(server, client, rounds);
+    let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    sockets.matches(&format!(":{:04X} {TIME_WAIT} ", server.open_port())).count()
+}
+
+#[cfg(target_os = "linux")]
+fn assert_heavy_churn_spares_ports(server: &Server, client: &Client) {
+    let before = blocked_ports_after_churn(server, client, 10);
     // Without `QUIT` these rounds would block 420 ports. The list is no snapshot, so it varies.
-    assert!(blocked_after(10) < before + 100);
+    assert!(blocked_ports_after_churn(server, client, 10) < before + 100);
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 fn only_under_heavy_churn_do_surplus_connections_end_without_blocking_a_port() {
     let server = Server::start();
-    assert_only_heavy_churn_spares_ports(&server, &crate::client(&server.tcp_url()));
+    let client = crate::client(&server.tcp_url());
+    assert!(blocked_ports_after_churn(&server, &client, 1) > 20, "a quiet client closes first");
+    assert_heavy_churn_spares_ports(&server, &client);
 }
 
+/// With TLS, the blocked ports of a quiet client prove nothing. It sends `close_notify` before it
+/// closes the socket, and the server closes first if the system runs it between those two calls.
 #[cfg(all(target_os = "linux", feature = "tls"))]
 #[test]
 fn surplus_connections_with_tls_block_no_port_either() {
@@ -86,10 +91,7 @@ fn surplus_connections_with_tls_block_no_port_either() {
     let secure = Secure::start(&Authority::new(), "no");
     let mut options = ClientOptions::new();
     options.tls_insecure_no_verification(true);
-    assert_only_heavy_churn_spares_ports(
-        &secure.server,
-        &Client::new(&secure.url(), options).unwrap(),
-    );
+    assert_heavy_churn_spares_ports(&secure.server, &Client::new(&secure.url(), options).unwrap());
 }
 
 /// A firewall can drop a reset, which is never sent again.
