@@ -216,12 +216,13 @@ mod tests {
     /// The packaged crate has no manual.
     #[cfg(feature = "all-tests")]
     #[test]
-    fn the_table_of_the_manual_has_exactly_the_parameters_that_are_not_ignored() {
+    fn the_tables_of_the_manual_have_exactly_the_parameters_that_are_not_ignored() {
         use std::collections::BTreeSet;
 
         let page = include_str!("../../../docs/connecting.md");
-        let table = page.split_once("| parameter |").unwrap().1.split("\n\n").next().unwrap();
-        let first_cells = table.lines().skip(2).map(|row| row.split('|').nth(1).unwrap());
+        let tables = page.split("\n\n").filter(|block| block.starts_with("| Parameter |"));
+        let rows = tables.flat_map(|table| table.lines().skip(2));
+        let first_cells = rows.map(|row| row.split('|').nth(1).unwrap());
         let listed = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
 
         let own = OPTIONS.into_iter().chain(LOGIN).chain(OF_ONE_KIND);
