@@ -68,14 +68,26 @@ begin() {
     local log=$LOGS/${1//\//:}
     # For the test harness, a test that finds that it cannot run has passed. So it writes its name to this file.
     : >"$log.skips"
-    PORTALOCK_SKIPS=$log.skips CARGO_TERM_COLOR=never timeout --kill-after=10 3600 "${@:2}" >"$log" 2>&1 &
+    PORTALOCK_SKIPS=$log.skips CARGO_TERM_COLOR=never record_duration "$log.seconds" timeout --kill-after=10 3600 "${@:2}" >"$log" 2>&1 &
     RUNNING[$1]=$!
+}
+
+# record_duration FILE COMMAND...: runs a command, and writes its duration in seconds to the file. `finish` cannot measure that, because it
+# may be called long after the step has ended. Call this in a subshell, which passes SIGTERM on to the command.
+record_duration() {
+    local begun=$SECONDS code
+    "${@:2}" &
+    trap 'kill $!' TERM HUP
+    wait $!
+    code=$?
+    echo "$((SECONDS - begun))" >"$1"
+    return "$code"
 }
 
 # finish HOW NAME: waits for a step, and fails if it has failed. With `check` the step counts as one, with `tests` all its
 # tests count.
 finish() {
-    local log=$LOGS/${2//\//:} begun=$SECONDS good=0 bad=0 skips=() names=() code
+    local log=$LOGS/${2//\//:} good=0 bad=0 skips=() names=() code
     say "$2"
     wait "${RUNNING[$2]}"
     code=$?
@@ -95,7 +107,7 @@ finish() {
     PASSED=$((PASSED + good))
     [ "$bad" = 0 ] || { without_passed_tests "$log" && failed "$bad" "$2" "${names[@]}"; }
     count_explored_cases "$log"
-    echo "$good passed, $bad failed${skips[0]:+, ${#skips[@]} skipped} ($((SECONDS - begun)) s)"
+    echo "$good passed, $bad failed${skips[0]:+, ${#skips[@]} skipped} ($(<"$log.seconds") s)"
     [ "$bad" = 0 ]
 }
 

@@ -60,6 +60,27 @@ fn the_last_lines_name_each_failed_test_and_how_to_repeat_it() {
 }
 
 #[test]
+fn a_step_in_the_background_reports_its_own_time() {
+    let (_, said) = run(r#"
+        count_steps
+        begin step sleep 2
+        tail --pid "${RUNNING[step]}" -f /dev/null
+        SECONDS=$((SECONDS + 1000))
+        finish check step"#);
+    let seconds = said.split_once("1 passed, 0 failed (").expect(&said).1.split(' ').next();
+    assert!((2..1000).contains(&seconds.unwrap().parse().unwrap()), "{said}");
+}
+
+#[test]
+fn the_end_of_the_script_stops_its_steps() {
+    let (passed, said) = run(r#"
+        mkfifo started
+        (count_steps; begin step sh -c 'echo $$ >started; exec sleep 120'; cat started >pid)
+        timeout 60 tail --pid "$(<pid)" -f /dev/null"#);
+    assert!(passed, "{said}");
+}
+
+#[test]
 fn a_soak_lists_a_test_that_has_failed_in_one_round() {
     let (passed, said) = run(r#"
         cargo init -q --lib --name sample --vcs none
