@@ -6,27 +6,39 @@
 //! The names are those of C. The doc comments become the header, so they address C programmers.
 #![allow(non_camel_case_types, unsafe_code)]
 
-mod boundary;
-mod callers;
+// cbindgen declares the functions in the order of these modules, so the ones that every program
+// needs come first. The blank lines keep rustfmt from sorting the groups.
 mod client;
-mod election;
-mod error;
-mod event;
-mod handle;
-mod hold;
-mod holders;
 mod lock;
+
+mod error;
+mod status;
+
+mod options;
+
+mod hold;
+mod recipes;
+
+mod election;
+mod holders;
+mod operator;
+
+mod event;
+mod started;
+
 mod log;
 mod log_event;
+mod stats;
+
+// Only the authors of bindings need these functions.
+mod callers;
+
+// These modules add nothing to the header.
+mod boundary;
+mod handle;
 mod log_queue;
-mod operator;
-mod options;
-mod recipes;
 mod sanitizer;
 mod shield;
-mod started;
-mod stats;
-mod status;
 
 pub use callers::*;
 pub use client::*;
