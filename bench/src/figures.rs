@@ -26,9 +26,9 @@ use crate::work::{now, peer};
 pub const OURS: &str = "portalock";
 const PING: &str = "a PING, for comparison";
 /// The locks that are written in Rust.
-const NATIVE: [&str; 3] = [OURS, "minimal", "rslock"];
+const NATIVE: [&str; 3] = [OURS, "SET NX", "rslock"];
 const PEERS: [&str; 6] =
-    ["minimal", "rslock", "portalocker", "redis-py", "python-redis-lock", "redlock"];
+    ["SET NX", "rslock", "portalocker", "redis-py", "python-redis-lock", "redlock"];
 
 fn all_locks() -> impl Iterator<Item = &'static str> {
     std::iter::once(OURS).chain(PEERS)

@@ -183,7 +183,7 @@ pub fn peer(who: &str, url: &str, name: &str) -> Box<dyn Peer> {
             let client = Client::new(url, ClientOptions::new()).unwrap();
             Box::new(client.lock(name, options_of(who)).unwrap())
         }
-        "minimal" => Box::new(Minimal::new(url, name)),
+        "SET NX" => Box::new(Minimal::new(url, name)),
         WOKEN => Box::new(Woken::new(url, name)),
         THREE_KEYS => Box::new(ThreeKeys::new(url, name)),
         "rslock" => Box::new(Rslock {

@@ -9,7 +9,7 @@ use portalock::{Client, ClientOptions, Wait};
 use crate::work::{now, options_of};
 
 /// The lock on a key that expires. It has the default times of portalock.
-pub const KEY: &str = "a key with a lease of 4.5 s";
+pub const KEY: &str = "a key with a TTL of 4.5 s";
 /// The session timeout plus the grace.
 const LEASE: Duration = Duration::from_millis(4500);
 /// The time between two health checks.

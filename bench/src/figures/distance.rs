@@ -83,7 +83,7 @@ impl Bench {
             }
             if *clients == 16 {
                 for (who, row) in [
-                    ("minimal", "minimal, retried after 1 ms"),
+                    ("SET NX", "SET NX, retried after 1 ms"),
                     (THREE_KEYS, THREE_KEYS),
                     ("python-redis-lock", "python-redis-lock"),
                 ] {

@@ -13,7 +13,7 @@ use crate::work::{WOKEN, now};
 /// spread. For a lock that retries, these cover whole intervals. [`PEERS`] have the same order.
 const LOCKS: [(&str, &str, u64); 8] = [
     (OURS, "is woken", 11),
-    ("minimal", "retries after 1 ms", 11),
+    ("SET NX", "retries after 1 ms", 11),
     ("rslock", "retries after 0 to 200 ms", 200),
     ("portalocker", "retries after 125 to 375 ms", 250),
     ("redis-py", "retries after 100 ms", 100),
@@ -31,7 +31,7 @@ const BRIEFLY: Duration = Duration::from_millis(150);
 const HEADLINES: [(&str, &str); 4] = [
     (OURS, "hand-over"),
     (WOKEN, "hand-over-woken"),
-    ("minimal", "hand-over-minimal"),
+    ("SET NX", "hand-over-minimal"),
     ("redis-py", "hand-over-redis-py"),
 ];
 

@@ -66,8 +66,8 @@ impl Bench {
             self.times(who, "pair", &mut samples.pairs);
         }
         self.median(PING, "acquire", &mut two.get_mut(OURS).unwrap().pings);
-        let [ours, minimal] = [OURS, "minimal"].map(|who| median_pair(&mut two, who));
-        self.report.target("a pair is faster than `minimal` on two cores", ours < minimal);
+        let [ours, minimal] = [OURS, "SET NX"].map(|who| median_pair(&mut two, who));
+        self.report.target("a pair is faster than `SET NX` on two cores", ours < minimal);
         self.report.headlines.extend([("pair", time(ours)), ("minimal", time(minimal))]);
         self.judge_reconnect(&mut two, "two cores");
 
@@ -82,8 +82,8 @@ impl Bench {
     }
 
     fn judge_reconnect(&mut self, all: &mut ByLock, cores: &str) {
-        let met = median_pair(all, RECONNECT) <= 2.0 * median_pair(all, "minimal");
-        let target = format!("a pair with `reconnect` is at most 2 times `minimal` on {cores}");
+        let met = median_pair(all, RECONNECT) <= 2.0 * median_pair(all, "SET NX");
+        let target = format!("a pair with `reconnect` is at most 2 times `SET NX` on {cores}");
         self.report.target(&target, met);
     }
 

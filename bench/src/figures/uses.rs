@@ -93,7 +93,7 @@ impl Bench {
     pub fn uses_at_work(&mut self) {
         self.report.table("8 threads lock a new name each time");
         let requests = [
-            ("minimal", Kind::Key, 8),
+            ("SET NX", Kind::Key, 8),
             ("portalock", Kind::Own, 8),
             ("portalock on a shared connection", Kind::Shared, 8),
         ];
@@ -101,12 +101,12 @@ impl Bench {
 
         self.report.table("clients hand one lock over");
         let clients = [
-            ("minimal, retried after 1 ms, 16 clients", Kind::Key, 16),
+            ("SET NX, retried after 1 ms, 16 clients", Kind::Key, 16),
             ("portalock, 16 clients", Kind::Own, 16),
             ("portalock, 64 clients", Kind::Own, 64),
         ];
         let [(key, _), (rate, commands), (of_64, _)] = self.rows_of_work(clients, true);
-        self.report.target("45 % of the hand-overs of `minimal`", rate >= 0.45 * key);
+        self.report.target("45 % of the hand-overs of `SET NX`", rate >= 0.45 * key);
         self.report.target("at most 22 commands for such a hand-over", commands <= 22.0);
         self.report.target("64 clients reach 80 % of the rate of 16", of_64 >= 0.8 * rate);
         let rates = [("rate", rate), ("rate-minimal", key)];
