@@ -113,7 +113,7 @@ fn the_documented_commands_show_a_held_lock() {
     let server = Server::start();
     let holder = lone_lock(&server.url(), "nightly-report");
     holder.acquire(wait(5_000)).unwrap();
-    let watch = PAGE.split_once("## What to watch\n").unwrap().1;
+    let watch = PAGE.split_once("## Monitoring Redis\n").unwrap().1;
     let console = watch.split_once("```console\n").unwrap().1.split_once("```").unwrap().0;
     let mut said = String::new();
     for line in console.lines() {
