@@ -10,7 +10,7 @@ fn read(path: &str) -> String {
 
 /// The cells of each row: status, meaning, retry, Go, Ruby, exit.
 fn rows(page: &str) -> Vec<Vec<&str>> {
-    let section = page.split_once("## Statuses\n").unwrap().1;
+    let section = page.split_once("## Error codes\n").unwrap().1;
     let rows = section.lines().filter(|line| line.starts_with("| `PL_"));
     rows.map(|row| row.split('|').skip(1).map(|cell| cell.trim_matches([' ', '`'])).collect())
         .collect()
