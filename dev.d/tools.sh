@@ -161,6 +161,9 @@ need_asio() {
     [ -e /usr/include/asio.hpp ] || install libasio-dev
 }
 
+# The tests check the manual's units with it. The package does not make systemd the init system.
+need_systemd_analyze() { need systemd-analyze systemd; }
+
 # The tests of the Go collector use the sources that Debian installs.
 need_prometheus() {
     [ -d /usr/share/gocode/src/github.com/prometheus/client_golang ] || install golang-github-prometheus-client-golang-dev

@@ -1,11 +1,10 @@
 //! The examples for cron and systemd. The tests run their command lines.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use crate::process::{Program, Running};
+use crate::support::Server;
 use crate::support::program::root;
-use crate::support::{Server, skip};
 
 fn example(path: &str) -> String {
     std::fs::read_to_string(root().join("examples").join(path)).unwrap()
@@ -120,24 +119,4 @@ fn the_systemd_unit_works_on_one_host_at_a_time() {
     two.await_out("works");
     two.signal(libc::SIGTERM);
     assert_eq!(two.wait().code(), 143);
-}
-
-#[test]
-fn systemd_accepts_the_unit() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("portalock-worker.service");
-    let command = env!("CARGO_BIN_EXE_portalock");
-    std::fs::write(
-        &path,
-        example(UNIT).replace("ExecStart=portalock", &format!("ExecStart={command}")),
-    )
-    .unwrap();
-    match Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(&path).output() {
-        Ok(outcome) => {
-            let said = String::from_utf8_lossy(&outcome.stderr).into_owned();
-            assert!(outcome.status.success(), "{said}");
-            assert!(!said.contains("portalock-worker.service"), "{said}");
-        }
-        Err(error) => skip(&format!("systemd-analyze cannot check the unit: {error}")),
-    }
 }

@@ -12,6 +12,7 @@ mod interpreted;
 mod markdown;
 mod names;
 mod run;
+mod schedulers;
 #[cfg(feature = "command")]
 mod shell;
 mod statuses;

@@ -36,11 +36,14 @@ enum Promise {
     Sharing,
 }
 
-/// A part of each recipe, and its promise.
-const PROMISES: [(&str, Promise); 17] = [
+/// A part of each recipe, and its promise, in the order of the pages.
+const PROMISES: [(&str, Promise); 20] = [
     ("nightly-report", Promise::Once),
+    ("/bin/sh -c 'exec portalock", Promise::Once),
+    ("report-$(date", Promise::Once),
     ("5s --label \"$(hostname)\" scheduler", Promise::Survival),
     ("migrate.sh", Promise::Survival),
+    ("cleanup.sh", Promise::Once),
     ("hello", Promise::Turns),
     ("./report.sh", Promise::Turns),
     ("import.sh", Promise::Turns),
@@ -57,9 +60,11 @@ const PROMISES: [(&str, Promise); 17] = [
     ("%H worker", Promise::Turns),
 ];
 
-/// Shorter times, and the programs in the working directory.
-const CHANGES: [(&str, &str); 7] = [
+/// Shorter times, a date that does not change at midnight, and the programs in the working directory.
+const CHANGES: [(&str, &str); 9] = [
     ("20h", "150s"),
+    ("24h", "150s"),
+    ("$(date ", "$(date -d @0 "),
     ("60s", "12s"),
     ("--grace 30s", "--grace 3s"),
     ("--grace 5m", "--grace 3s"),
@@ -69,7 +74,7 @@ const CHANGES: [(&str, &str); 7] = [
 ];
 
 const JOBS: &str = "report.sh migrate.sh import.sh write.sh read.sh rebuild.sh backup.sh reindex.sh \
-                    scheduler terraform unicorn sleep";
+                    cleanup.sh scheduler terraform unicorn sleep";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
@@ -82,13 +87,19 @@ fn page(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).unwrap()
 }
 
+/// The `portalock run` command in a line, together with the shell that a unit starts for it.
+fn command_in(line: &str) -> Option<&str> {
+    let run = line.find("portalock run ")?;
+    Some(&line[line[..run].find("/bin/sh -c ").unwrap_or(run)..])
+}
+
 fn recipes() -> Vec<String> {
     let text = PAGES.map(page).concat();
     // That section is about a temporary server.
-    let (before, tests) = text.split_once("\n## Tests").unwrap();
+    let (before, tests) = text.split_once("\n## Testing").unwrap();
     let lines = before.lines().chain(tests.split_once("\n## ").unwrap().1.lines());
     let code = lines.filter(|line| line.starts_with("    ") || line.starts_with("ExecStart="));
-    let runs = code.filter_map(|line| Some(&line[line.find("portalock run ")?..]));
+    let runs = code.filter_map(command_in);
     runs.filter(|line| !line.contains("[OPTIONS]")).map(str::to_owned).collect()
 }
 
@@ -236,11 +247,14 @@ fn check(production: &mut Production, recipe: &str, promise: Promise, fault: Fau
 #[test]
 fn each_recipe_keeps_its_promise_on_a_production_server() {
     needs!(Tls, ChannelRules);
-    assert_eq!(recipes(), PROMISES.map(|(part, _)| recipe_with(part)), "a promise is missing");
-    side_by_side(&PROMISES, |(part, promise), _| {
+    let recipes = recipes();
+    assert_eq!(recipes.len(), PROMISES.len(), "a promise is missing: {recipes:#?}");
+    let cases = Vec::from_iter(recipes.iter().zip(PROMISES));
+    side_by_side(&cases, |(recipe, (part, promise)), _| {
+        assert!(recipe.contains(part), "the promise for {part:?} does not belong to {recipe:?}");
         let mut production = Production::start();
         for fault in [Fault::None, Fault::ClosedConnection, Fault::Restart] {
-            check(&mut production, &recipe_with(part), promise, fault);
+            check(&mut production, recipe, promise, fault);
         }
     });
 }

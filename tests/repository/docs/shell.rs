@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 
 use super::markdown::{Block, Page};
 use super::run::{SERVER, run, run_program};
+use super::schedulers::is_crontab_line;
 use crate::support::process::{LONG, Running};
 use crate::support::{Server, die_with_parent, wait_until};
 
@@ -82,7 +83,7 @@ fn write_program(path: &Path, text: &str) {
 }
 
 /// The blocks with commands. A synopsis is no example, and shows its options in brackets on its
-/// first line.
+/// first line. A crontab is no shell script, so tests/repository/recipes.rs runs its command.
 fn examples() -> Vec<Block> {
     let mut blocks = Page::read(Path::new(PAGE)).blocks();
     blocks.extend(Page::read(Path::new(RECIPES)).blocks());
@@ -90,7 +91,8 @@ fn examples() -> Vec<Block> {
         let is_shell = ["", "sh"].contains(&block.language.as_str());
         let is_synopsis = block.body.lines().next().is_some_and(|line| line.contains(" ["));
         let is_missing = MISSING.iter().any(|program| block.body.contains(program));
-        is_shell && !is_synopsis && !is_missing && !block.is_not_run()
+        let is_crontab = block.body.lines().any(is_crontab_line);
+        is_shell && !is_crontab && !is_synopsis && !is_missing && !block.is_not_run()
     });
     blocks
 }
@@ -112,7 +114,7 @@ fn the_examples_of_the_command_run_their_jobs() {
     }
 }
 
-/// Follows the section "Tests", whose other commands stand in its sentences.
+/// Follows the section "Testing your scripts", whose other commands stand in its sentences.
 #[test]
 fn the_example_for_tests_takes_a_lock_and_simulates_a_loss() {
     let [holders, evict] = ["portalock holders deploy", "portalock evict deploy"];
