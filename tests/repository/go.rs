@@ -1,5 +1,7 @@
 //! The form of the Go module and of the Go programs.
 
+use std::net::TcpListener;
+use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use tempfile::TempDir;
@@ -45,25 +47,66 @@ fn a_build_without_cgo_names_the_cause() {
     assert!(files.contains("nocgo.go") && !files.contains("slog.go"), "{files}");
 }
 
-/// Runs the page's commands in a new module. An empty package stands in for Prometheus, so nothing
-/// is downloaded.
+fn page() -> String {
+    std::fs::read_to_string(root().join("bindings/go/README.md")).unwrap()
+}
+
+/// Returns the `go` commands between this heading of the page and the next one.
+fn commands_under(heading: &str) -> String {
+    let page = page();
+    let (_, rest) = page.split_once(&format!("# {heading}\n")).expect(heading);
+    let section = rest.lines().take_while(|line| !line.starts_with('#'));
+    let commands: Vec<_> = section.filter(|line| line.starts_with("    go ")).collect();
+    assert!(!commands.is_empty(), "{heading}");
+    commands.join("\n")
+}
+
+/// Runs a script in a new module that contains the page's first program. `clone` is the path from
+/// that module to this repository.
+fn run_in_new_module(clone: &str, proxy: &str, script: &str) {
+    let dir = TempDir::new().unwrap();
+    let module = dir.path().join("consumer");
+    std::fs::create_dir(&module).unwrap();
+    symlink(root(), module.join(clone)).unwrap();
+    let page = page();
+    let (_, rest) = page.split_once("```go\n").unwrap();
+    let (program, _) = rest.split_once("```").unwrap();
+    std::fs::write(module.join("main.go"), program).unwrap();
+
+    let mut shell = Command::new("sh");
+    shell.envs(go(".").get_envs().filter_map(|(name, value)| Some((name, value?))));
+    shell.env("GOPROXY", proxy).env_remove("GOPRIVATE").env_remove("GONOPROXY");
+    output(shell.current_dir(module).arg("-ec").arg(format!("go mod init consumer\n{script}")));
+}
+
+/// Starts a module proxy that closes every connection, and returns its URL. `GOPROXY=off` cannot
+/// stand in for a missing network, because `go get` then falls back on the `replace` directive.
+fn failing_proxy() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || listener.incoming().for_each(drop));
+    url
+}
+
 #[test]
-fn the_install_commands_of_the_page_work() {
-    const NEW_MODULE: &str = "go mod init consumer
-        ln -s \"$CLONE\" _portalock
-        mkdir -p stub/prometheus
+fn the_install_commands_of_the_page_work_offline() {
+    let proxy = failing_proxy();
+    for (heading, clone) in
+        [("Installation", "../portalock"), ("Installing as a Git submodule", "_portalock")]
+    {
+        // With `-trimpath`, Go's cache does not depend on the temporary directory.
+        let script = format!("{}\ngo build -trimpath .\ngo mod tidy", commands_under(heading));
+        run_in_new_module(clone, &proxy, &script);
+    }
+}
+
+/// An empty package stands in for Prometheus, so nothing is downloaded.
+#[test]
+fn the_install_commands_of_the_page_add_the_prometheus_module() {
+    const STUB: &str = "mkdir -p stub/prometheus
         echo 'module github.com/prometheus/client_golang' >stub/go.mod
         echo 'package prometheus' >stub/prometheus/stub.go
         go mod edit -replace github.com/prometheus/client_golang=./stub";
-    let page = std::fs::read_to_string(root().join("bindings/go/README.md")).unwrap();
-    let steps: Vec<_> = page.lines().filter(|line| line.starts_with("    go ")).collect();
-    let gets = steps.iter().filter(|line| line.contains("go get ")).count();
-    assert!(gets >= 2 && gets == page.matches("go get ").count(), "{steps:?}");
-
-    let dir = TempDir::new().unwrap();
-    let mut shell = Command::new("sh");
-    shell.envs(go(".").get_envs().filter_map(|(name, value)| Some((name, value?))));
-    shell.env("CLONE", root()).env_remove("GOPRIVATE").env_remove("GONOPROXY");
-    let script = format!("{NEW_MODULE}\n{}", steps.join("\n"));
-    output(shell.current_dir(dir.path()).arg("-ec").arg(script));
+    let commands = ["Installation", "Prometheus metrics"].map(commands_under).join("\n");
+    run_in_new_module("../portalock", "off", &format!("{STUB}\n{commands}"));
 }
