@@ -10,7 +10,7 @@ import (
 
 // campaign runs lead whenever this instance is the leader, until ctx ends. It keeps trying while Redis is down.
 func (s *service) campaign(ctx context.Context) error {
-	election, err := s.locks.NewMutex("service:leader")
+	election, err := s.leaderClient.NewMutex("service:leader")
 	if err != nil {
 		return err
 	}

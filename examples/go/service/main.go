@@ -32,9 +32,10 @@ const (
 )
 
 type service struct {
-	locks    *portalock.Client
-	workTime time.Duration
-	leading  atomic.Bool
+	locks        *portalock.Client
+	leaderClient *portalock.Client
+	workTime     time.Duration
+	leading      atomic.Bool
 }
 
 func main() {
@@ -55,13 +56,19 @@ func run(url, address string, workTime time.Duration) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	// One client serves the whole process. Without the option, each running request would need its own connection.
+	// One client serves all requests. Without the option, each running request would need its own connection.
 	locks, err := portalock.NewClient(url, portalock.WithSharedConnection())
 	if err != nil {
 		return err
 	}
 	defer locks.Close()
-	s := &service{locks: locks, workTime: workTime}
+	// Locks on a shared connection are lost together, so the leader's lock has a client of its own.
+	leaderClient, err := portalock.NewClient(url)
+	if err != nil {
+		return err
+	}
+	defer leaderClient.Close()
+	s := &service{locks: locks, leaderClient: leaderClient, workTime: workTime}
 
 	routes := http.NewServeMux()
 	routes.HandleFunc("/accounts/", s.handleAccount)
@@ -101,8 +108,13 @@ func (s *service) shutdown(server *http.Server) error {
 
 	release, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
-	if err := s.locks.Shutdown(release); err != nil {
-		return fmt.Errorf("releasing the locks: %w", err)
+	locksErr := s.locks.Shutdown(release)
+	leaderErr := s.leaderClient.Shutdown(release)
+	if locksErr != nil {
+		return fmt.Errorf("releasing the locks: %w", locksErr)
+	}
+	if leaderErr != nil {
+		return fmt.Errorf("resigning as the leader: %w", leaderErr)
 	}
 	return nil
 }
