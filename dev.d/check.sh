@@ -4,7 +4,7 @@
 need_for_check() {
     need g++ g++ clang clang nm binutils cmake cmake pkg-config pkg-config make make git git bundle bundler \
         go golang-go abidiff abigail-tools doxygen doxygen groff groff-base zsh zsh fish fish zip zip unzip unzip &&
-        need_redis && need_ruby && need_peers && need_nginx
+        need_redis && need_ruby && need_peers && need_nginx && need_systemd_analyze
 }
 
 NGINX_SOURCES=/usr/share/nginx/src

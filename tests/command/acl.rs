@@ -22,6 +22,7 @@ fn arguments(line: &str) -> Option<Vec<String>> {
     if !is_command || is_usage {
         return None;
     }
+    let command = command.replace(r#""report-$(date -I)""#, "report-2027-01-01");
     let mut words: Vec<String> = (command.split_whitespace())
         .take_while(|word| !["--", "-c", "#"].contains(word))
         .filter(|word| !word.starts_with("--url") && !word.contains('/'))
