@@ -12,6 +12,9 @@
 #include <string.h>
 #include <unistd.h>
 
+/* Longer than a refill. Without a timeout, an acquire would wait silently for as long as the server is down. */
+enum { TIMEOUT_MS = 10000 };
+
 static void check(pl_status status, pl_error *error)
 {
     if (status == PL_OK)
@@ -49,7 +52,7 @@ static bool reads(pl_lock *lock, const char *path)
 {
     char value[256];
     pl_error *error;
-    pl_status status = pl_lock_acquire_shared(lock, PL_WAIT_FOREVER, &error);
+    pl_status status = pl_lock_acquire_shared(lock, TIMEOUT_MS, &error);
     check(status, error);
     bool found = cached(path, value, sizeof value);
     if (found)
@@ -63,7 +66,7 @@ static bool refills(pl_lock *lock, const char *path)
 {
     char value[256];
     pl_error *error;
-    pl_status status = pl_lock_acquire(lock, PL_WAIT_FOREVER, &error);
+    pl_status status = pl_lock_acquire(lock, TIMEOUT_MS, &error);
     check(status, error);
     bool stale = !cached(path, value, sizeof value);
     if (stale)

@@ -118,7 +118,11 @@ static int run(pl_client *client, pl_lock *lock, const char *name, long millisec
 
     if (pl_lock_on_lost(lock, callback, &error) != PL_OK)
         return fail("cannot set the callback", error);
-    if (pl_lock_try_acquire(lock, NULL) != PL_OK) {
+    if (pl_lock_try_acquire(lock, &error) != PL_OK) {
+        /* The wait below outlasts an outage of the server, and would not report it. */
+        if (pl_error_status(error) != PL_LOCKED)
+            say("the first attempt has failed: %s", pl_error_message(error));
+        pl_error_free(error);
         say("waits");
         say_who_is_there(client, name);
         if (pl_lock_acquire(lock, PL_WAIT_FOREVER, &error) != PL_OK)

@@ -48,6 +48,13 @@ static int fail(pl_error *error)
     return 1;
 }
 
+/* A campaign outlasts an outage of the server, so only the library's warnings show it. serve() reports the losses. */
+static void print_warning(void *file, pl_log_level level, const char *line)
+{
+    if (level == PL_LOG_WARN)
+        fprintf(file, "leader %d: %s\n", (int)getpid(), line);
+}
+
 static void start_worker(void)
 {
     char program[] = "cat"; /* It stands for the work. */
@@ -164,10 +171,13 @@ int main(int argc, char **argv)
         return 1;
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
-    if (pl_client_new(argv[1], NULL, &client, &error) != PL_OK)
+    const pl_log_handler handler = {stderr, print_warning, NULL};
+    if (pl_set_log_handler_queued(PL_LOG_WARN, handler, &error) != PL_OK ||
+        pl_client_new(argv[1], NULL, &client, &error) != PL_OK)
         failed = fail(error);
     for (long rounds = atol(argv[3]); rounds > 0 && !failed; rounds--)
         failed = campaign(client, argv[2], atoi(argv[4]));
     pl_client_free(client);
+    pl_log_flush(1000, NULL);
     return failed;
 }

@@ -5,13 +5,12 @@
 // FILE is the cache: one line. It is stale if the file does not exist. Readers share the lock, and the one that
 // refills the cache holds it exclusively.
 #include <cerrno>
+#include <chrono>
 #include <cstdio>
 #include <fstream>
 #include <iostream>
-#include <mutex>
 #include <optional>
 #include <portalock.hpp>
-#include <shared_mutex>
 #include <string>
 #include <unistd.h>
 
@@ -24,7 +23,7 @@ static std::optional<std::string> cached(const std::string &path)
 
 static bool reads(portalock::lock &lock, const std::string &path)
 {
-    std::shared_lock together(lock);
+    const portalock::hold_guard together(lock, portalock::mode::shared);
     const auto value = cached(path);
     if (value)
         std::cout << getpid() << " reads " << *value << std::endl;
@@ -44,7 +43,7 @@ static void refill(const std::string &path)
 // Returns whether this process has refilled the cache. Another one may have done it during the wait.
 static bool refills(portalock::lock &lock, const std::string &path)
 {
-    std::lock_guard alone(lock);
+    const portalock::hold_guard alone(lock);
     if (cached(path))
         return false;
     refill(path);
@@ -59,7 +58,8 @@ int main(int argc, char **argv)
     }
     try {
         const portalock::client client(argv[1]);
-        portalock::lock lock(client, argv[2]);
+        // Longer than a refill. std::lock_guard would ignore this timeout, and wait silently while the server is down.
+        portalock::lock lock(client, argv[2], portalock::lock_options().timeout(std::chrono::seconds(10)));
         while (!reads(lock, argv[3]) && !refills(lock, argv[3])) {
         }
     } catch (const std::exception &error) {

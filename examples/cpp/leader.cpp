@@ -74,12 +74,19 @@ int main(int argc, char **argv)
         std::cerr << "usage: leader URL NAME ROUNDS MILLISECONDS\n";
         return 2;
     }
+    int status = 0;
     try {
+        // A campaign outlasts an outage of the server, so only the log shows it.
+        portalock::set_log_handler_queued(portalock::log_level::warn, [](portalock::log_level, std::string_view line) {
+            std::cerr << "leader " << getpid() << ": " << line << '\n';
+        });
         const portalock::client client(argv[1]);
         for (long rounds = std::stol(argv[3]); rounds > 0; rounds--)
             campaign(client, argv[2], std::chrono::milliseconds(std::stol(argv[4])));
     } catch (const std::exception &error) {
         std::cerr << "leader " << getpid() << ": " << error.what() << '\n';
-        return 1;
+        status = 1;
     }
+    portalock::log_flush(std::chrono::seconds(1));
+    return status;
 }

@@ -41,6 +41,9 @@ static void handle(const portalock::event &event)
         want(*one);
         std::cout << event.name() << " is lost: " << event.message() << std::endl;
         break;
+    case portalock::event_type::trouble:
+        std::cout << event.name() << ": " << event.message() << "; still trying" << std::endl;
+        break;
     default:
         break;
     }
