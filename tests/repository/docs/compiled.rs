@@ -4,14 +4,17 @@
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
+use portalock::{Client, ClientOptions, LockOptions, Wait};
 use tempfile::TempDir;
 
 use super::markdown::{Block, Page, blocks};
 use super::run::{at, run, run_program};
-use crate::support::Server;
 use crate::support::go::{command as go, home};
+use crate::support::process::{LONG, Running};
 use crate::support::program::{Program, library, root};
+use crate::support::{Server, die_with_parent, wait_until};
 
 /// Panics if no page shows a program in this language. Otherwise the test would check nothing.
 fn blocks_with_a_program(language: &str, main: &str) -> Vec<Block> {
@@ -30,6 +33,47 @@ fn write(dir: &Path, name: &str, text: &str) -> PathBuf {
 /// and fails if they fail.
 fn fill(frame: &str, server: &Server, statements: &str) -> String {
     frame.replace("@URL@", &server.tcp_url()).replace("@STATEMENTS@", statements)
+}
+
+/// Runs a block in C, C++ or Rust. One that handles SIGTERM is a service, which never ends by itself.
+fn run_block(block: &Block, server: &Server, command: &mut Command) {
+    if block.body.contains("SIGTERM") {
+        check_service(block, server, command);
+    } else {
+        run_program(block, command);
+    }
+}
+
+/// A service has to stop waiting for the lock `report` on SIGTERM, and to continue after a loss.
+fn check_service(block: &Block, server: &Server, command: &mut Command) {
+    let shut_down = |service: Running| {
+        service.signal(libc::SIGTERM);
+        let ended = service.wait();
+        assert!(ended.status.success(), "{}: {ended:?}", block.position());
+        ended.err
+    };
+    die_with_parent(command);
+    let client = Client::new(&server.tcp_url(), ClientOptions::new()).unwrap();
+    let rival = client.lock("report", LockOptions::new()).unwrap();
+    rival.acquire(Wait::Default).unwrap();
+    let waiting = Running::start(command);
+    server.await_waiters("report", 1);
+    let said = shut_down(waiting);
+    assert!(!said.contains("retrying"), "{}: the wait was not cancelled", block.position());
+    rival.release_wait(LONG).unwrap();
+
+    let working = Running::start(command);
+    // Between two jobs there is no lock to lose, so one closed connection may not be enough.
+    let has_lost = wait_until(LONG, || {
+        if let Some(connection) = server.member("report") {
+            server.kill_client(&connection);
+        }
+        wait_until(Duration::from_millis(300), || working.err().contains("retrying"))
+    });
+    assert!(has_lost, "{}: {}", block.position(), working.err());
+    let has_recovered = wait_until(LONG, || working.err().ends_with("job finished\n"));
+    assert!(has_recovered, "{}: {}", block.position(), working.err());
+    shut_down(working);
 }
 
 // --- C and C++ ------------------------------------------------------------------------------------
@@ -97,7 +141,7 @@ impl Compiled {
                 continue;
             }
             let program = Program::compile(source.to_str().unwrap(), &["-lportalock"]);
-            run_program(&block, program.command().current_dir(server.dir()));
+            run_block(&block, &server, program.command().current_dir(server.dir()));
         }
     }
 }
@@ -209,6 +253,26 @@ fn rust_source(server: &Server, block: &Block) -> String {
     fill(include_str!("frames/rust.in"), server, &text)
 }
 
+/// The latest build of one of portalock's dependencies.
+fn dependency(name: &str) -> PathBuf {
+    let prefix = format!("lib{name}-");
+    let files = std::fs::read_dir(library().parent().unwrap()).unwrap().flatten();
+    let builds = files.filter(|file| {
+        let file = file.file_name().into_string().unwrap();
+        file.starts_with(&prefix) && file.ends_with(".rlib")
+    });
+    let mut builds: Vec<_> = builds.map(|file| file.path()).collect();
+    // Cargo may have built the crate with several sets of features. portalock's metadata has the
+    // hash of the build that it links, and that build is preferred.
+    let portalock = std::fs::read(library().with_extension("rlib")).unwrap();
+    builds.sort_by_cached_key(|path| {
+        let hash = &path.file_stem().unwrap().as_encoded_bytes()[prefix.len()..];
+        let is_linked = memchr::memmem::find(&portalock, hash).is_some();
+        (is_linked, path.metadata().unwrap().modified().unwrap())
+    });
+    builds.pop().unwrap_or_else(|| panic!("{name} has not been built"))
+}
+
 fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
     let source = write(dir, "snippet.rs", text);
     let program = dir.join("program");
@@ -216,6 +280,11 @@ fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
     // Many projects have this edition, in which temporaries outlive the variables of their block.
     command.args(["--edition", "2021", "--extern"]);
     command.arg(format!("portalock={}", library().with_extension("rlib").display()));
+    for name in ["log", "signal_hook"] {
+        if text.contains(&format!("{name}::")) {
+            command.arg("--extern").arg(format!("{name}={}", dependency(name).display()));
+        }
+    }
     command.arg("-L").arg(format!("dependency={}", library().parent().unwrap().display()));
     run(position, command.arg(source).arg("-o").arg(&program));
     program
@@ -224,10 +293,14 @@ fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
 #[test]
 fn rust_blocks_compile_and_run() {
     for block in blocks_with_a_program("rust", "fn main") {
+        // Only the command depends on this crate.
+        if block.body.contains("signal_hook::") && !cfg!(feature = "command") {
+            continue;
+        }
         let server = Server::start();
         let program = build_rust(&block.position(), server.dir(), &rust_source(&server, &block));
         if !block.is_not_run() {
-            run_program(&block, &mut Command::new(program));
+            run_block(&block, &server, &mut Command::new(program));
         }
     }
 }
