@@ -293,8 +293,8 @@ fn the_shared_library_loads_within_ten_milliseconds() {
     assert!(least < 10_000, "{least} us");
 }
 
-/// Builds the project in tests/install and runs its programs.
-fn consume(name: &str, settings: &[String], shared: bool) {
+/// Builds the project in tests/install and runs its programs. Returns the build folder.
+fn consume(name: &str, settings: &[String], shared: bool) -> PathBuf {
     let dir = work().join(format!("consumer by {name}"));
     let _ = std::fs::remove_dir_all(&dir);
     let mut configure = cmake(&[&"-S", &root().join("tests/install"), &"-B", &dir]);
@@ -309,6 +309,7 @@ fn consume(name: &str, settings: &[String], shared: bool) {
         assert_holds(&program, &server);
         assert!(!needs_the_shared_library(&program), "{name} {language}");
     }
+    dir
 }
 
 #[test]
@@ -405,10 +406,27 @@ fn a_project_can_use_add_subdirectory() {
     consume("add_subdirectory", &embedded("add_subdirectory"), true);
 }
 
+/// The project includes the block of docs/building.md. That block's program has to start once it is
+/// installed, when it no longer finds a shared library in the build folder.
 #[test]
 fn a_project_can_use_fetchcontent() {
+    let page = std::fs::read_to_string(root().join("docs/building.md")).unwrap();
+    let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("cmake\n"));
+    let dir = tempfile::tempdir().unwrap();
+    let block = dir.path().join("block.cmake");
+    let lines = blocks.find(|block| block.contains("FetchContent")).unwrap();
+    std::fs::write(&block, format!("add_executable(my_program consumer.c)\n{lines}")).unwrap();
+    let mut settings = embedded("FetchContent");
+    // CMake includes this file right after `project(consumer)`.
+    settings.push(setting("CMAKE_PROJECT_consumer_INCLUDE", &block));
+
     let _guard = lock_folders();
-    consume("FetchContent", &embedded("FetchContent"), true);
+    let build = consume("FetchContent", &settings, true);
+    run(&mut cmake(&[&"--install", &build, &"--prefix", &dir.path()]));
+    let program = dir.path().join("bin/my_program");
+    assert_holds(&program, &Server::start());
+    // A library that is installed on this machine would hide the fault.
+    assert!(!needs_the_shared_library(&program));
 }
 
 /// Builds a program in a shell with the flags from pkg-config.
