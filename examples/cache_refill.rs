@@ -8,15 +8,20 @@
 use std::error::Error;
 use std::path::Path;
 use std::process::id;
+use std::time::Duration;
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Wait};
+
+/// Longer than a refill. Without a timeout, an acquire would wait silently for as long as the
+/// server is down.
+const WAIT: Wait = Wait::For(Duration::from_secs(10));
 
 fn cached(path: &Path) -> Option<String> {
     Some(std::fs::read_to_string(path).ok()?.lines().next()?.to_owned())
 }
 
 fn reads(lock: &Lock, path: &Path) -> Result<bool, Box<dyn Error>> {
-    lock.acquire_mode(Mode::Shared, Wait::Forever)?;
+    lock.acquire_mode(Mode::Shared, WAIT)?;
     let value = cached(path);
     if let Some(value) = &value {
         println!("{} reads {value}", id());
@@ -28,7 +33,7 @@ fn reads(lock: &Lock, path: &Path) -> Result<bool, Box<dyn Error>> {
 /// Returns whether this process has refilled the cache. Another one may have done it during the
 /// wait.
 fn refills(lock: &Lock, path: &Path) -> Result<bool, Box<dyn Error>> {
-    lock.acquire_mode(Mode::Exclusive, Wait::Forever)?;
+    lock.acquire_mode(Mode::Exclusive, WAIT)?;
     let stale = cached(path).is_none();
     if stale {
         // Written to another file and renamed, so that no reader sees half a value.

@@ -41,6 +41,7 @@ fn handle(event: &Event, shards: &mut [Shard]) -> portalock::Result<()> {
             shards[event.tag].want()?;
             println!("{} is lost: {}", event.name, loss.message);
         }
+        EventKind::Trouble(error) => println!("{}: {error}; still trying", event.name),
         _ => {}
     }
     Ok(())

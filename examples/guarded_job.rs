@@ -39,7 +39,11 @@ fn run(url: &str, name: &str, span: Duration, label: Option<&String>) -> Result<
         options.label(label)?;
     }
     let lock = client.lock(name, options)?;
-    if lock.try_acquire().is_err() {
+    if let Err(error) = lock.try_acquire() {
+        // The wait below outlasts an outage of the server, and would not report it.
+        if error.status() != Status::Locked {
+            println!("guarded_job[{}] the first attempt has failed: {error}", id());
+        }
         println!("guarded_job[{}] waits", id());
         say_who_is_there(&client, name);
         lock.acquire(Wait::Forever)?;

@@ -51,6 +51,10 @@ fn campaign(client: &Client, name: &str, span: Duration) -> Result<()> {
 
 fn run(url: &str, name: &str, rounds: u32, span: Duration) -> Result<()> {
     let client = Client::new(url, ClientOptions::new())?;
+    // A campaign outlasts an outage of the server, so a wrong URL would otherwise go unnoticed.
+    if let Err(error) = client.ping(Duration::from_secs(5)) {
+        eprintln!("leader {}: {error}", id());
+    }
     for _ in 0..rounds {
         campaign(&client, name, span)?;
     }

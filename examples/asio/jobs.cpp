@@ -118,7 +118,10 @@ int main(int argc, char **argv)
         return 2;
     }
     try {
-        run(portalock::client(argv[1]), argv[2], std::stol(argv[3]), std::chrono::milliseconds(std::stol(argv[4])));
+        const portalock::client client(argv[1]);
+        // The jobs outlast an outage of the server, so a wrong URL would otherwise go unnoticed.
+        client.ping(std::chrono::seconds(5));
+        run(client, argv[2], std::stol(argv[3]), std::chrono::milliseconds(std::stol(argv[4])));
     } catch (const std::exception &error) {
         std::cerr << "jobs: " << error.what() << '\n';
         return 1;
