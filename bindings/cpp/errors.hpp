@@ -116,7 +116,7 @@ public:
         case errc::not_redis: return "this is not a Redis server";
         case errc::server: return "the server answered with an error";
         case errc::disconnected: return "the connection ended";
-        case errc::forked: return "the parent process made this before the fork";
+        case errc::forked: return "this object was created by the parent process, before the fork";
         case errc::unsupported: return "not supported";
         case errc::internal: return "a bug in the library";
         case errc::unclear: return "a client of the lock does not answer";

@@ -538,10 +538,11 @@ private:
             return outcome::saying(status, held_by_caller);
         const bool others_read = wants_to_join(mine) && pl_hold_is_held(handle(), hold_);
         if (others_read && has_limit() && steady::now() - since_ >= blindly_joinable)
-            return outcome::saying(status, "the lock is in use: other threads read, and have used a part of "
-                                           "hold_at_most; give each reader a lock object of its own");
+            return outcome::saying(status, "the lock is in use: other threads hold the read lock, and have used up "
+                                           "part of hold_at_most; give each reader a lock object of its own");
         if (others_read)
-            return outcome::saying(status, "the lock is in use: other threads read, and a writer seems to wait");
+            return outcome::saying(status, "the lock is in use: other threads hold the read lock, and a writer seems "
+                                           "to be waiting");
         if (is_counted(hold_))
             return outcome::saying(status, "the lock is in use: another thread of this process holds it");
         return outcome::saying(status, "the lock is in use: another thread of this process comes first; if this "

@@ -200,7 +200,7 @@ func (m *Mutex) slots() ([]int, error) {
 	}
 	// Check that the permits are still held. If they were lost during the loop, the list may be incomplete.
 	if len(slots) == 0 || C.pl_lock_slot(handle) < 0 {
-		return nil, newError(StatusLost, "the permit was lost right after its grant")
+		return nil, newError(StatusLost, "the permit was lost right after it was acquired")
 	}
 	return slots, nil
 }

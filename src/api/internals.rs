@@ -91,7 +91,9 @@ impl Client {
     pub fn short_session(&self, options: &LockOptions) -> Option<String> {
         let found = self.target().short_session(options)?;
         let steps = self.target().steps_to_fit(options);
-        Some(format!("{found}, so a planned failover or a restart can end the hold: {steps}"))
+        Some(format!(
+            "{found}, so a planned failover or a restart can make the holder lose the lock: {steps}"
+        ))
     }
 
     /// Removes reservations and periods, even those of another process. The work under their holds

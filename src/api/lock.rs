@@ -47,8 +47,8 @@ impl Lock {
         spelling::check_name(channel);
         let timeouts = core.handle().options.timeouts();
         if timeouts.believed_for().is_none_or(|believed| believed > timeouts.reap_after()) {
-            warn_once!(channel; "with these options a holder that is cut off may find out only after the next \
-                                 grant: set session_timeout");
+            warn_once!(channel; "with these options, a holder that is cut off may find out only after another \
+                 client has acquired the lock: set session_timeout");
         }
         let has_period = !core.handle().options.hold_at_least.is_zero();
         if has_period {
@@ -87,7 +87,8 @@ impl Lock {
         Operation::removals(&self.core.parts()).map(|removed| {
             if removed.is_err() {
                 log::warn!(
-                    "the period of a job that has not started is not removed yet, and stays if this process ends"
+                    "the lock was given up unused, but its hold period is not removed yet, and \
+                     will keep the lock taken if this process exits now"
                 );
             }
             outcome

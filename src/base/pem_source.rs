@@ -49,7 +49,7 @@ impl fmt::Display for PemSource {
         match self {
             // The program has passed a text to the option for a file, so the path may be a key.
             Self::File(path) if may_be_key(&path.to_string_lossy()) => f.write_str(
-                "a file whose path is PEM text or base64 (the options for texts end in _pem)",
+                "a file whose path is PEM text or base64 (the options that take PEM data end in _pem)",
             ),
             Self::File(path) if path.as_os_str().is_empty() => {
                 f.write_str("a file whose path is empty")

@@ -109,7 +109,7 @@ pub(crate) fn spawn_finder(
     work: impl FnOnce() + Send + 'static,
 ) -> Result<(), Error> {
     spawn(name, work).map_err(|error| {
-        Error::new(Status::Unreachable, format!("no thread to {purpose}: {error}"))
+        Error::new(Status::Unreachable, format!("cannot start a thread to {purpose}: {error}"))
     })
 }
 

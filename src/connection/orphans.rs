@@ -190,7 +190,7 @@ impl Removal {
     fn stays(&self, why: &dyn Display) {
         let what = match self.entry {
             Orphan::Reservation(_) => "a reservation",
-            Orphan::Period { .. } => "the period of a job that has not started",
+            Orphan::Period { .. } => "the hold period of a lock that was given up unused",
         };
         log::warn!(channel = self.names.channel(); "{what} cannot be removed, and has to expire: {why}");
     }

@@ -42,7 +42,8 @@ impl Pool {
                 log::warn!(channel = names.channel(); "an eviction request failed: {error}");
             }
         });
-        started.unwrap_or_else(|error| log::warn!("no thread for an eviction: {error}"));
+        started
+            .unwrap_or_else(|error| log::warn!("cannot start a thread for an eviction: {error}"));
     }
 
     fn serve_eviction(&self, names: &Names, eviction: &Eviction, is_open: Arc<()>) -> Result<()> {

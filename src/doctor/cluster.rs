@@ -118,7 +118,7 @@ fn slots(layout: &Layout) -> Finding {
         return Finding::danger(
             "slots",
             format!("{} reports that the cluster is down", layout.asked),
-            "clients cannot acquire locks, and locks that are held are lost with their next health check",
+            "clients cannot acquire locks, and locks that are held are lost with their next heartbeat",
             "start the masters again, at least a majority of them: see CLUSTER NODES",
         );
     }
@@ -143,7 +143,7 @@ fn hidden_nodes(layout: &Layout) -> Option<Finding> {
     Some(Finding::unclear(
         "CLUSTER NODES",
         format!("{} does not list all nodes: {words}", layout.asked),
-        "the doctor cannot check dead replicas and nodes without slots",
+        "portalock doctor cannot check dead replicas and nodes without slots",
         "allow +cluster|nodes, or read CLUSTER NODES as another user",
     ))
 }

@@ -120,7 +120,9 @@ pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Dura
     let seconds = enough.as_secs();
     let short = match (set, of_holder) {
         (Some(set), _) => format!("it is set to {}", span(set)),
-        (None, Some(least)) => format!("a holder has {} including its grace", span(least)),
+        (None, Some(least)) => {
+            format!("a holder's session timeout plus grace period is only {}", span(least))
+        }
         (None, None) => {
             let found = format!(
                 "a failover can take {outage}: leave it unset, or set at least {seconds} s"
@@ -131,7 +133,7 @@ pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Dura
     Finding::warning(
         NAME,
         format!("a failover can take {outage}, but {short}"),
-        "the hold is lost before there is a new master",
+        "the lock is lost before there is a new master",
         &format!("set session_timeout to {seconds} s, or leave it unset"),
     )
 }
@@ -142,7 +144,8 @@ pub(super) fn of_session_within_max_pause(target: &Target, options: &LockOptions
     const NAME: &str = "session_timeout";
     let options = options.clone().reconnect(true).clone();
     if let Err(error) = target.check_times(&options) {
-        let why = "locks with reconnect and these times cannot be made";
+        let why =
+            "a lock with reconnect cannot be created with this session timeout and grace period";
         let fix = match options.session_timeout {
             Some(_) => "leave session_timeout unset".to_owned(),
             None => target.steps_to_fit(&options),
@@ -150,14 +153,17 @@ pub(super) fn of_session_within_max_pause(target: &Target, options: &LockOptions
         return Finding::danger(NAME, error.message().to_owned(), why, &fix);
     }
     if let Some(found) = target.short_session(&options) {
-        let why = "even a planned failover or a clean restart can end holds with reconnect";
+        let why = "even a planned failover or a clean restart can make holders with reconnect lose their locks";
         return Finding::warning(NAME, found, why, &target.steps_to_fit(&options));
     }
     let session = target.timeouts(&options).certain_for();
     let mut found = format!("{} fits into max_pause", span(session));
     if session < target.session_for_failover() {
         let outage = span(target.failover_time());
-        found += &format!(", but a master's crash may end holds: its failover can take {outage}");
+        found += &format!(
+            ", but holders may lose their locks if the master crashes, because that failover can \
+             take {outage}"
+        );
     }
     Finding::fine(NAME, found)
 }

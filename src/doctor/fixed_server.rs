@@ -25,8 +25,8 @@ pub(super) fn objection(
         Finding::danger(
             NAME,
             format!("the URL has fixed_server=yes, but {evidence}"),
-            "after a failover the new master can skip its pause, and grant locks with reconnect whose holders still \
-             run",
+            "after a failover the new master can skip its recovery pause, and grant locks with \
+             reconnect whose holders still run",
             "remove fixed_server=yes from the URL of all clients",
         )
     }))
@@ -38,8 +38,9 @@ pub(super) fn offer(
     target: &Target,
     sentinels: i64,
 ) -> Result<Option<Finding>> {
-    let found = "the server has no replicas and no sentinels; if only this one ever answers at this address, add \
-                 fixed_server=yes to the URL: then its uptime counts towards the pause";
+    let found = "the server has no replicas and no sentinels; if only this one ever answers at \
+                 this address, add fixed_server=yes to the URL: then its uptime counts towards \
+                 the recovery pause";
     let fits = target.may_be_fixed() && evidence(connection, sentinels)?.is_none();
     Ok(fits.then(|| Finding::fine(NAME, found)))
 }

@@ -63,7 +63,7 @@ fn of_hidden_shards() -> Finding {
     Finding::warning(
         "shards",
         "the server calls itself standalone, but answers CROSSSLOT",
-        "if it has several shards, a reader can hold a lock beside a writer",
+        "if it has several shards, a reader can hold a lock at the same time as a writer",
         "add sharding_proxy=yes and a prefix with a hash tag, such as prefix={locks}, to the URL of \
          all clients at once",
     )
@@ -77,7 +77,7 @@ fn loading() -> Finding {
         "the server is still loading its data",
         "plain locks work, but until the data is loaded, no lock can be acquired with the options hold_at_least \
          (--once-per, --hold-at-least), fencing (--fence-env, --fence-clock) or reconnect",
-        "wait until INFO persistence shows loading:0, and run the doctor again",
+        "wait until INFO persistence shows loading:0, and run portalock doctor again",
     )
 }
 
@@ -85,9 +85,9 @@ fn no_writes(words: &str) -> Finding {
     Finding::warning(
         "writes",
         format!("refused: {words}"),
-        "there are no fencing tokens, no locks with reconnect can be acquired, and heavily contended locks are \
-         slower; a server that cannot save also ends the holds with reconnect, and a full Redis 8.8 grants no locks \
-         at all",
+        "there are no fencing tokens, no locks with reconnect can be acquired, and heavily \
+         contended locks are slower; if the server cannot save, holders with reconnect also lose \
+         their locks, and a full Redis 8.8 grants no locks at all",
         "let the server save its data, or give it more memory",
     )
 }

@@ -83,9 +83,9 @@ fn describe(member: &Member) -> String {
         _ => "an unnamed client".to_owned(),
     };
     if member.is_missing() {
-        format!("{who}, which does not answer and is away")
+        format!("{who}, which does not answer and is disconnected")
     } else if member.away {
-        format!("the period of {who}")
+        format!("the hold period of {who}")
     } else {
         who
     }

@@ -50,18 +50,21 @@ pub(super) fn examine(
     };
     let why = "after a failover or a restart, another client can get the lock while this holder still works";
     let Ok(Some(times)) = client.converse(None, timeout, ask) else {
-        let found = "a holder's times outlast the pause, and the server does not tell whether it has reconnect";
+        let found = "a holder's session timeout plus grace period does not fit into the recovery \
+                     pause, and the server does not report whether that holder uses reconnect";
         let fix = "allow +hgetall for the lock's keys, or more time with --timeout";
         return Some(Finding::unclear(SUBJECT, found, why, fix));
     };
     let longest = times.into_iter().filter(is_too_long).max()?;
     let found = format!(
-        "a holder with reconnect has {} including its grace, which does not fit into the pause of {}",
+        "a holder with reconnect has a session timeout plus grace period of {}, which does not \
+         fit into the recovery pause of {}",
         span(longest),
         span(pause)
     );
     let fix = format!(
-        "restart the holder with this URL; until then, give all clients its former pause, at least reservation_time={}",
+        "restart the holder with this URL; until then, give all clients its former recovery \
+         pause, at least reservation_time={}",
         pause_for(longest).as_millis().div_ceil(1_000)
     );
     Some(Finding::danger(SUBJECT, found, why, &fix))

@@ -60,7 +60,9 @@ impl Lengths {
     /// URL need the old pause.
     pub(super) fn precaution(&self) -> String {
         let seconds = self.own.max(self.of_command).as_millis().div_ceil(1_000);
-        format!("until all clients have restarted with it, also set reservation_time={seconds}")
+        format!(
+            "until all clients have restarted with this change, also set reservation_time={seconds}"
+        )
     }
 }
 
@@ -81,20 +83,25 @@ pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
         remedies.push("set cluster-node-timeout to 5000");
     }
     let advice = if target.max_pause().is_some_and(|pause| pause.span == lengths.own) {
-        "max_pause in the URL sets that".to_owned()
+        "max_pause in the URL sets this recovery pause".to_owned()
     } else if lengths.own == target.least_reservation_time() {
-        "reservation_time in the URL asks for that".to_owned()
+        "reservation_time in the URL sets this recovery pause".to_owned()
     } else if remedies.is_empty() {
-        "it grows with session_timeout and grace".to_owned()
+        "this recovery pause grows with session_timeout and grace".to_owned()
     } else if lengths.is_extended || (target.sentinels().is_some() && !target.counts_majority()) {
         // These remedies change the URL. Running holders follow a changed setting of the servers,
         // but not a changed URL.
-        format!("to shorten it, {}; {}", remedies.join(", and "), lengths.precaution())
+        format!(
+            "to shorten this recovery pause, {}; {}",
+            remedies.join(", and "),
+            lengths.precaution()
+        )
     } else {
-        format!("to shorten it, {}", remedies.join(", and "))
+        format!("to shorten this recovery pause, {}", remedies.join(", and "))
     };
     let found = format!(
-        "a new master will grant no lock with reconnect for {}, and for {} to portalock run with its default grace; {advice}",
+        "a new master will grant no lock with reconnect for {}, and for {} to portalock run with \
+         its default grace period; {advice}",
         span(lengths.own),
         span(lengths.of_command)
     );
@@ -114,8 +121,9 @@ pub(super) fn offer_of_max_pause(
         && lengths.own >= 2 * SUGGESTED_MAX_PAUSE;
     helps.then(|| {
         let found = format!(
-            "max_pause={} in a URL with all sentinels would shorten the pause and the wait after a holder's crash to that many \
-             seconds, but a master's crash could then end holds; {}",
+            "max_pause={} in a URL with all sentinels would shorten the recovery pause and the \
+             wait after a holder's crash to that many seconds, but holders could then lose their \
+             locks if the master crashes; {}",
             SUGGESTED_MAX_PAUSE.as_secs(),
             lengths.precaution()
         );
@@ -146,8 +154,9 @@ pub(super) fn of_master(
             .to_owned()
     } else {
         format!(
-            "the server counts as a new master at this address, and lets holders return: the next acquire with \
-             reconnect {}, and portalock run with its default grace {}",
+            "the server counts as a new master at this address, so the recovery pause applies: \
+             the next acquire with reconnect {}, and portalock run with its default grace period \
+             {}",
             says(own),
             says(of_command)
         )
@@ -159,7 +168,7 @@ pub(super) fn of_master(
 /// clients, of which [`of_master`] knows nothing.
 pub(super) fn of_record(name: &str, pause: Pause) -> Finding {
     let found = format!(
-        "the server counts as a new master, and lets holders return: {name:?} is paused for up to {}",
+        "the server counts as a new master, so the recovery pause applies: {name:?} is paused for up to {}",
         span(pause.left)
     );
     Finding::fine("pause", found)
@@ -169,8 +178,9 @@ pub(super) fn of_record(name: &str, pause: Pause) -> Finding {
 /// with or without `reconnect`.
 pub(super) fn of_lock(name: &str, pause: Pause) -> Option<Finding> {
     let found = format!(
-        "{name:?} is granted to nobody for another {}, so that a holder with longer times can return; if that holder \
-         has ended, portalock evict ends the pause",
+        "no client can acquire {name:?} for another {}, because the recovery pause was extended \
+         so that a holder with longer timeouts can reconnect; if that holder has exited, \
+         portalock evict ends the pause",
         span(pause.left)
     );
     pause.is_stored.then(|| Finding::fine("stored pause", found))

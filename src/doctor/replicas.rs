@@ -47,8 +47,8 @@ impl Replicas {
             Finding::warning(
                 NAME,
                 format!("{least}, and the master has no replica to spare"),
-                "while a replica is down, as after each failover, the master renews no reservation: holds with reconnect \
-                 end after their session timeout",
+                "while a replica is down, as after each failover, the master renews no \
+                 reservation: holders with reconnect lose their locks after their session timeout",
                 "CONFIG SET min-replicas-to-write 0, or add a replica",
             )
         })
@@ -64,15 +64,16 @@ impl Replicas {
         let of_command = LEAST_OF_COMMAND.as_secs();
         if max_pause >= LEAST_MAX_PAUSE {
             let found = format!(
-                "with {NAME}, portalock run with its default times needs max_pause={of_command} to outlast a planned failover"
+                "with {NAME}, portalock run with its default timeouts needs \
+                 max_pause={of_command} to outlast a planned failover"
             );
             return Some(Finding::fine("max_pause", found));
         }
         Some(Finding::warning(
             "max_pause",
             format!("{} is too short for a master with {NAME}", max_pause.as_secs_f64()),
-            "a new master refuses writes until a replica has synchronised, so even a planned failover ends holds with \
-             reconnect",
+            "a new master refuses writes until a replica has synchronised, so holders with \
+             reconnect lose their locks even in a planned failover",
             &format!(
                 "{}; for portalock run, use {of_command} or more for both, and still more if a large data set takes time to copy",
                 target.steps_to_raise(LEAST_MAX_PAUSE)

@@ -149,8 +149,8 @@ pub(super) fn of_key_checks(
 ) -> Result<Option<Finding>> {
     let missing = missing_rules(connection, names, named, &TO_SEE)?;
     let found = format!(
-        "this user cannot see reservations without {missing}: it may take the lock of a holder with reconnect that \
-         is away"
+        "this user cannot see reservations without {missing}: it may take the lock of a holder \
+         with reconnect that is disconnected"
     );
     Ok((!missing.is_empty()).then(|| Finding::fine("reservations", found)))
 }
@@ -201,7 +201,7 @@ fn of_rights(missing: &str) -> Finding {
     if missing.is_empty() {
         return Finding::fine(NAME, "this user has all permissions that reservations need");
     }
-    let why = "acquires with reconnect or fencing_clock fail, or waiters do not see a holder that is away";
+    let why = "acquires with reconnect or fencing_clock fail, or waiters do not see a holder that is disconnected";
     Finding::danger(
         NAME,
         format!("this user lacks {missing}"),
@@ -212,7 +212,8 @@ fn of_rights(missing: &str) -> Finding {
 
 fn of_settings(config: &Reading, policy: Option<Policy>, in_cluster: bool) -> Finding {
     const NAME: &str = "reservations";
-    let why = "if the server evicts a reservation key, the hold ends; if the holder is away, two clients hold the lock";
+    let why = "if the server evicts a reservation key, the lock is lost; if the holder is \
+               disconnected, two clients hold the lock";
     let unread = |words| format!("cannot read the settings: {words}");
     match (policy, config) {
         (Some(policy), _) if policy.evicts() => {

@@ -134,12 +134,12 @@ impl Right {
                  slower, because each client has to ask all others"
             }
             Self::Token => {
-                "acquires with a fencing token fail; contending writers are slower, because the server cannot \
-                 number them"
+                "acquires with a fencing token fail; contending writers are slower, because the \
+                 server cannot assign them queue positions"
             }
             Self::Line => {
-                "without the key, contending writers are slower; without the command, the key that numbers them \
-                 stays on the server"
+                "without the key, contending writers are slower; without the command, the key \
+                 that assigns their queue positions stays on the server"
             }
             Self::Guard => {
                 "the library cannot see whether a master is cut off from the cluster, so it acquires no lock"
@@ -168,16 +168,19 @@ impl Right {
         let (found, fix) = match standing {
             Permission::Given => return None,
             Permission::Unknown => {
-                let found = "the doctor cannot test this permission without changing the server";
-                let fix = "allow +acl|dryrun, or compare the user's rules with docs/operations.md";
+                let found =
+                    "portalock doctor cannot test this permission without changing the server";
+                let fix =
+                    "allow +acl|dryrun, or compare the user's ACL rules with docs/operations.md";
                 return Some(Finding::unclear(rule, found, self.purpose(), fix));
             }
             Permission::NoName if !named => {
-                let found = "this user may run the command, but not with the doctor's test name";
+                let found =
+                    "this user may run the command, but not with portalock doctor's test name";
                 let why = "this user has the permission only for the names that its ACL rules match, and it may have no \
                            such rule";
                 let fix = format!(
-                    "check a lock by its name: portalock doctor --lock NAME; each lock needs a rule such as {name}"
+                    "check a lock by its name: portalock doctor --lock NAME; each lock needs an ACL rule such as {name}"
                 );
                 return Some(Finding::unclear(rule, found, why, &fix));
             }

@@ -41,17 +41,19 @@ fn run(
 }
 
 fn judge(answers: &[Reply]) -> Finding {
-    let why = "acquires with reconnect or fencing_clock fail, and holds with reconnect may end";
+    let why = "acquires with reconnect or fencing_clock fail, and holders with reconnect may lose their locks";
     for reply in answers {
         let Reply::Refused(refusal) = reply else { continue };
         if refusal.reason == Reason::Forbidden(Lacks::Name) {
-            let found = "this user may not use the keys that the doctor's test scripts need";
-            let fix = "name a lock with --lock, or run the doctor as a user with wider patterns";
+            let found = "this user may not use the keys that portalock doctor's test scripts need";
+            let fix = "name a lock with --lock, or run portalock doctor as a user with wider key \
+                       patterns in its ACL rules";
             return Finding::unclear(NAME, found, "the server may refuse the scripts", fix);
         }
         if refusal.reason == Reason::Loading {
-            let found = "the doctor cannot test the scripts while the server is loading its data";
-            let fix = "run the doctor again when the server has loaded its data";
+            let found =
+                "portalock doctor cannot test the scripts while the server is loading its data";
+            let fix = "run portalock doctor again when the server has loaded its data";
             return Finding::unclear(NAME, found, "the server may refuse the scripts", fix);
         }
         let found = match refusal.split_command() {

@@ -125,8 +125,8 @@ fn idle(config: &Map, is_resp2: bool) -> Option<Finding> {
         1..=CHECKED_EVERY if is_resp2 => Finding::warning(
             NAME,
             format!("{seconds} s"),
-            "with RESP2 a lock has a second connection, which is idle between health checks: if the server closes it, \
-             the lock is lost",
+            "with RESP2 a lock has a second connection, which is idle between heartbeats: if the \
+             server closes it, the lock is lost",
             "CONFIG SET timeout 0, or set session_timeout to at most twice this time",
         ),
         0 => Finding::fine(NAME, "0: never"),

@@ -32,7 +32,9 @@ impl Client {
             threads::spawn("portalock-trial", move || done.send(run(&client, &unused, &own)));
         let outcome = match started {
             Ok(()) => await_within(&outcome, limit).unwrap_or_else(|| Ok(out_of_time())),
-            Err(error) => Err(Error::new(Status::Internal, format!("no thread: {error}"))),
+            Err(error) => {
+                Err(Error::new(Status::Internal, format!("cannot start a thread: {error}")))
+            }
         };
         let finding = outcome.unwrap_or_else(|error| of_failure(&error, name.is_some()));
         let garbling = self.target().access().version.garbles_resp3().then(of_garbling);
@@ -143,7 +145,7 @@ fn of_two_holders() -> Finding {
 fn of_reader_beside_writer() -> Finding {
     Finding::danger(
         NAME,
-        "a reader held the lock beside a writer",
+        "a reader held the lock at the same time as a writer",
         "the address leads to several shards or servers, so locks do not exclude each other",
         "if the service has shards, add sharding_proxy=yes and prefix={locks} to the URL",
     )

@@ -54,7 +54,8 @@ impl<O: Opaque> Slot<O> {
 
     fn read(&self) -> Result<RwLockReadGuard<'_, Option<Arc<O::Inner>>>> {
         if self.is_foreign() {
-            let text = "a parent of this process made it before the fork; make a new client";
+            let text =
+                "a parent of this process created this object before the fork; make a new client";
             return self.inner.try_read().map_err(|_| Error::new(Status::Forked, text));
         }
         Ok(self.inner.read().unwrap_or_else(PoisonError::into_inner))

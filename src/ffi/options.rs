@@ -241,7 +241,7 @@ pub extern "C" fn pl_client_options_set_tls_ca_pem(
     error: *mut *mut pl_error,
 ) -> pl_status {
     set_client(options, error, |options| {
-        options.tls_ca_pem(bytes("the text of the CAs", text)?);
+        options.tls_ca_pem(bytes("the PEM string of the CAs", text)?);
         Ok(())
     })
 }
@@ -289,8 +289,8 @@ pub extern "C" fn pl_client_options_set_tls_client_certificate_pem(
     error: *mut *mut pl_error,
 ) -> pl_status {
     set_client(options, error, |options| {
-        let certificate = bytes("the text of the certificate", certificate)?;
-        let key = bytes("the text of the key", key)?;
+        let certificate = bytes("the PEM string of the certificate", certificate)?;
+        let key = bytes("the PEM string of the key", key)?;
         options.tls_client_certificate_pem(certificate, key);
         Ok(())
     })
@@ -447,7 +447,7 @@ pub extern "C" fn pl_lock_options_set_grace(
     ms: i64,
     error: *mut *mut pl_error,
 ) -> pl_status {
-    set_lock(options, error, |options| options.grace(span("the grace", ms)?).map(drop))
+    set_lock(options, error, |options| options.grace(span("the grace period", ms)?).map(drop))
 }
 
 /// Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release does

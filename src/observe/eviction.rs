@@ -121,8 +121,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
             }
         }
         if !self.has_ended_a_writer() && self.may_return()? {
-            let text = "a holder is away and cannot be notified: it keeps the lock until it returns or \
-                 its reservation expires";
+            let text = "a holder is disconnected and cannot be notified: it keeps the lock until \
+                        it reconnects or its reservation expires";
             return Err(self.incomplete(Status::Unclear, text));
         }
         let absent: Vec<_> = periods.into_iter().filter(|holder| !self.is_told(holder)).collect();
@@ -140,8 +140,10 @@ impl<'a, 'b> Eviction<'a, 'b> {
             self.answer(rule::END_PERIOD).map_err(|error| {
                 // Add the missing ACL rule, because the server's error for a command inside a
                 // script does not say which it is.
-                let text =
-                    format!("a period remains: {error} (removing it needs {})", rule::END_PERIOD);
+                let text = format!(
+                    "a hold period remains: {error} (removing it needs {})",
+                    rule::END_PERIOD
+                );
                 Error::new(error.status(), text)
             })?;
             // Update our copy of the entries, from the first ping: the period is gone. It may have
@@ -449,8 +451,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
     }
 
     fn unconfirmed(&self) -> Error {
-        let text = "a holder has not confirmed its eviction: it may be stalled, be away, be unable to log in again, \
-                    or lack +client|setname";
+        let text = "a holder has not confirmed its eviction: it may be stalled, be disconnected, \
+                    be unable to log in again, or lack +client|setname";
         self.incomplete(Status::Unclear, text)
     }
 

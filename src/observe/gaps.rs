@@ -50,7 +50,7 @@ impl Gap {
 fn warn_of_keys(rule: &str) {
     warn_once!(
         target: TARGET,
-        "this user cannot see all periods and reservations, so a taken lock can look free{}",
+        "this user cannot see all hold periods and reservations, so a taken lock can look free{}",
         naming_missing(rule)
     );
 }

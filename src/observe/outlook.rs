@@ -20,8 +20,10 @@ impl Silence {
     pub fn outlook(&self, members: &[Member]) -> Option<Outlook> {
         let (next, remedy) = if self.unknown.refusal.is_some() {
             (
-                "a waiter that cannot list connections cannot disconnect a silent client, and never gets past it".into(),
-                "end the silent process, or let the clients run CLIENT LIST and CLIENT KILL",
+                "a waiter that cannot list connections cannot disconnect an unresponsive client, \
+                 and never gets past it"
+                    .into(),
+                "end the unresponsive process, or let the clients run CLIENT LIST and CLIENT KILL",
             )
         } else if self.unknown.count > 0 {
             (
@@ -30,26 +32,26 @@ impl Silence {
             )
         } else if members.iter().any(Member::is_missing) {
             (
-                "a holder that is away keeps the lock until it returns, or until its reservation expires".into(),
+                "a disconnected holder keeps the lock until it reconnects, or until its reservation expires".into(),
                 "wait, and check that holder's process and host",
             )
         } else if self.members.is_empty() {
             return None;
         } else {
             let time = self.announced.map_or_else(String::new, |time| {
-                format!(" after its session timeout plus grace ({} s)", time.as_secs_f32())
+                format!(" after its session timeout plus grace period ({} s)", time.as_secs_f32())
             });
             let remedy = match self.announced {
                 Some(time) if time > LONGEST_REAP => {
-                    "resume or end the silent process, or start a waiter, such as portalock run NAME true"
+                    "resume or end the unresponsive process, or start a waiter, such as portalock run NAME true"
                 }
                 _ => {
-                    "resume or end the silent process; if nobody waits, run portalock reap with the lock's name"
+                    "resume or end the unresponsive process; if nobody waits, run portalock reap with the lock's name"
                 }
             };
             (
                 format!(
-                    "the next waiter disconnects a silent client{time}, if it may run CLIENT KILL"
+                    "the next waiter disconnects an unresponsive client{time}, if it may run CLIENT KILL"
                 ),
                 remedy,
             )

@@ -175,7 +175,10 @@ impl Observer<'_> {
         }
         for _ in stored() {
             accepted(self.reply()?, rule::END_PERIOD).map_err(|error| {
-                Error::new(error.status(), format!("no hold is left, but a pause remains: {error}"))
+                Error::new(
+                    error.status(),
+                    format!("no holder is left, but a recovery pause remains: {error}"),
+                )
             })?;
         }
         Ok(Pause::of_all(stored().filter_map(|(_, left)| Pause::of(*left))))

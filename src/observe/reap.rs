@@ -132,8 +132,9 @@ impl Observer<'_> {
         if probe.suspects.is_empty() || self.pings.answers(probe.ping).is_echoed {
             return Ok(());
         }
-        let text = "it is unclear who is silent, because this client's own messages do not come \
-                    back; a proxy may drop them, or the user may not publish them";
+        let text = "it is unclear which clients are unresponsive, because this client's own \
+                    messages do not come back; a proxy may drop them, or the user may not publish \
+                    them";
         Err(Error::new(Status::Unclear, text))
     }
 
@@ -155,7 +156,8 @@ impl Observer<'_> {
                 if let Some(time) = suspect.announced().filter(|time| *time > LONGEST_REAP) {
                     let seconds = time.as_secs();
                     let text = format!(
-                        "a silent client may keep working for {seconds} s; an acquire can take over after that time"
+                        "an unresponsive client may keep working for {seconds} s; an acquire can \
+                         take over after that time"
                     );
                     return Err(Error::new(Status::Unclear, text));
                 }

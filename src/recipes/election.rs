@@ -82,7 +82,7 @@ impl Client {
             drop(end);
         };
         let no_thread = |why: &dyn std::fmt::Display| {
-            Error::new(Status::Internal, format!("no thread for the election: {why}"))
+            Error::new(Status::Internal, format!("cannot start a thread for the election: {why}"))
         };
         spawn("portalock-elect", work).map_err(|error| no_thread(&error))?;
         let thread = started.wait().ok_or_else(|| no_thread(&"it has ended"))?;

@@ -17,7 +17,7 @@ impl Target {
             return Ok(());
         }
         let text = format!(
-            "a session_timeout of {} s and a grace of {} s do not fit into max_pause={}: shorten them, or {}",
+            "a session_timeout of {} s and a grace period of {} s do not fit into max_pause={}: shorten them, or {}",
             timeouts.certain_for().as_secs_f64(),
             grace_of(timeouts).as_secs_f64(),
             max_pause.span.as_secs_f64(),
@@ -35,7 +35,7 @@ impl Target {
             return None;
         }
         Some(format!(
-            "max_pause={} and a grace of {} s leave a session timeout of only {} s",
+            "max_pause={} and a grace period of {} s leave a session timeout of only {} s",
             max_pause.span.as_secs_f64(),
             grace_of(timeouts).as_secs_f64(),
             timeouts.certain_for().as_secs_f64()

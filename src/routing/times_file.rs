@@ -33,7 +33,7 @@ impl TimesFile {
         if times != self.latest && times != self.in_use {
             log::warn!(
                 target: "portalock::setup",
-                "max_pause or reservation_time has changed in {}, but this process keeps its old times: restart it",
+                "max_pause or reservation_time has changed in {}, but this process keeps its old values: restart it",
                 self.path.display()
             );
         }

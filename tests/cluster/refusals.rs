@@ -91,7 +91,7 @@ fn the_pause_of_a_new_master_keeps_the_slot_map() {
     let lock = client(&cluster.url()).lock("jobs", options).unwrap();
     let meet_pause = || {
         let error = lock.acquire(wait(Duration::from_millis(200))).unwrap_err();
-        error.message().contains("for holders to return")
+        error.message().contains("for holders to reconnect")
     };
     assert!(wait_until(LONG, meet_pause));
     let before = surveys(&cluster.nodes);

@@ -77,7 +77,7 @@ fn a_former_leader_waits_for_a_late_password() {
         await_term(&candidate, 1);
         server.run::<()>(&["ACL", "SETUSER", "own", "resetpass", ">new"]);
         server.run::<()>(&["CLIENT", "KILL", "USER", "own"]);
-        candidate.await_err("campaigns again");
+        candidate.await_err("campaigning again");
         assert!(wait_until(LONG, || has_refused(&server, "own")), "the run does not log in again");
         // The new password comes late: the run's next attempts are refused too.
         std::thread::sleep(std::time::Duration::from_millis(500));

@@ -51,7 +51,7 @@ fn an_unused_period_is_logged_once_for_a_semaphore_and_for_each_name_of_a_set() 
     {
         let words = format!("--hold-at-least 1m {words} /nonexistent");
         let log = logged(&server, "info", &words).run().err;
-        let lines: Vec<_> = log.lines().filter(|line| line.contains("given back")).collect();
+        let lines: Vec<_> = log.lines().filter(|line| line.contains("given up unused")).collect();
         assert_eq!(lines.len(), names.len(), "{log}");
         for (line, name) in lines.iter().zip(names) {
             assert!(line.contains(&format!(" channel={name} ")), "{log}");

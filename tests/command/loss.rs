@@ -144,7 +144,7 @@ fn on_lost_ignore_lets_the_command_finish() {
     let server = Server::start();
     let (script, gate) = gated_script();
     let running = run_and_lose(&server, &["--on-lost", "ignore"], &script);
-    running.await_err("goes on without the lock");
+    running.await_err("continues without the lock");
     // Meanwhile another run can have the lock, as --on-lost=ignore allows.
     assert_eq!(portalock(&server).args(&["run", "-n", "x", "true"]).code(), 0);
     drop(gate);

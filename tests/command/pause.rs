@@ -8,7 +8,8 @@ use crate::support::reconnect::{settled, store_pause, uptime};
 use crate::support::{Server, wait_until};
 use crate::terminal::on_terminal;
 
-const REASON: &str = "the server has started or become master, and pauses for up to ";
+const REASON: &str =
+    "the server has started or become master, and is in its recovery pause for up to ";
 const SHORT: &str = "run --reconnect --session-timeout 2 --grace 0.2";
 const LENGTHY: &str = "run --reconnect --session-timeout 1h";
 /// The words for a lock, a semaphore and a set, and the name that each begins with.

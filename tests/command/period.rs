@@ -132,7 +132,7 @@ fn once_per_tells_a_person_of_its_periods() {
     // The run asks for the period only for a moment, and a slow server may answer later.
     assert!(wait_until(LONG, || {
         let mut terminal = on_terminal(&server, 200, &words);
-        terminal.finish() == Some(0) && terminal.shown.contains("\"db\" has a period of ")
+        terminal.finish() == Some(0) && terminal.shown.contains("\"db\" is in the hold period of ")
     }));
 }
 

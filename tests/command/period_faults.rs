@@ -30,14 +30,14 @@ fn no_job_runs_again_while_the_server_loads_its_period() {
     server.save_for_loading(60);
     server.begin_loading();
     let is_told =
-        |ended: &Ended| ended.code() == 69 && ended.err.contains("whether a period is active");
+        |ended: &Ended| ended.code() == 69 && ended.err.contains("whether a hold period is active");
     let alone = cron(&server, &["-n"]).wait();
     assert!(alone.out.is_empty() && is_told(&alone), "{alone:?}");
 
     // A run that meets an attempt of the waiter gives way to it, as at any other time.
     let (mut waiting, second) = (cron(&server, &[]), cron(&server, &["-n"]).wait());
     assert!(second.out.is_empty() && (is_told(&second) || second.code() == 0), "{second:?}");
-    waiting.await_err("whether a period is active");
+    waiting.await_err("whether a hold period is active");
     server.finish_loading();
     assert!(wait_until(LONG, || server.members("report") == 1) && !waiting.is_over());
     waiting.signal(libc::SIGTERM);

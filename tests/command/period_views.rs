@@ -97,13 +97,13 @@ fn a_run_names_the_period_that_keeps_it_out() {
     leave_period(&server, "job");
     leave_period(&server, "--permits 1 gpu");
     for (words, name) in [("job", "job"), ("--permits 1 gpu", "gpu"), ("--with job free", "job")] {
-        let said = format!("\"{name}\" has a period of cron (");
+        let said = format!("\"{name}\" is in the hold period of cron (");
         let refused = start(&server, &format!("run -n -v {words} true")).wait();
         assert_eq!((refused.code(), refused.err.matches(&said).count()), (1, 1), "{refused:?}");
         start(&server, &format!("run -v {words} true")).await_err(&said);
         let words = format!("run {words} true");
         let mut terminal = on_terminal(&server, 120, &Vec::from_iter(words.split(' ')));
-        terminal.await_shown("a period ends in 19h 5");
+        terminal.await_shown("a hold period ends in 19h 5");
         assert!(!terminal.shown.contains("held"), "{:?}", terminal.shown);
     }
 }

@@ -177,7 +177,7 @@ fn an_election_keeps_exclusion_and_a_candidate_campaigns_again() {
     network.silence(BOTH_WAYS);
     near.await_out("in");
     watcher.await_out("near (");
-    far.await_err("campaigns again");
+    far.await_err("campaigning again");
     network.mend();
     journal.excuse("boss");
     near.signal(libc::SIGKILL);

@@ -83,7 +83,7 @@ fn a_free_lock_a_live_holder_and_a_period_are_fine() {
     assert_fine(&format!(":{}, 0 waiting", holder.pid()));
     drop(holder);
     assert!(wait_until(LONG, || server.members("x") == 0));
-    assert_fine("held by the period of ");
+    assert_fine("held by the hold period of ");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::process::{LONG, Program, Running};
 use crate::support::sentinel::Estate;
 use crate::support::{Server, wait_until};
 
-const WARNING: &str = "keeps its old times: restart it";
+const WARNING: &str = "keeps its old values: restart it";
 
 fn replace(file: &Path, url: &str) {
     let new = file.with_extension("new");

@@ -103,7 +103,7 @@ fn the_doctor_suggests_max_pause_and_states_its_price() {
     };
     says("", "max_pause", "also set reservation_time=834");
     says("?max_pause=8", "next failover", "for 8.0 s, and for 8.0 s to portalock run");
-    says("?max_pause=8", "session_timeout", "a master's crash may end holds");
+    says("?max_pause=8", "session_timeout", "may lose their locks if the master crashes");
     assert_eq!(finding("?max_pause=8", &LockOptions::new(), "max_pause"), None);
     for (query, severity) in
         [("?max_pause=4", Severity::Danger), ("?max_pause=7", Severity::Warning)]

@@ -106,7 +106,11 @@ fn the_doctor_says_what_the_next_failover_costs_and_what_shortens_it() {
     says(&estate.url(), "14.3 s", "session_timeout and grace");
     let plain = format!("redis://127.0.0.1:{}", estate.servers[0].port());
     says(&plain, "29.6 s", "use redis-sentinel:// with down-after-milliseconds 5000");
-    says(&format!("{plain}?reservation_time=45"), "45.0 s", "in the URL asks for that");
+    says(
+        &format!("{plain}?reservation_time=45"),
+        "45.0 s",
+        "reservation_time in the URL sets this recovery pause",
+    );
 }
 
 /// `configure` makes the clients' URL from that of the front.

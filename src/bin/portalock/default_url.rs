@@ -35,7 +35,7 @@ pub fn explain(error: &Error) -> String {
             "; this is the default address, because neither --url nor PORTALOCK_URL is set"
         }
         (Some(Origin::EnclosingRun), Status::Tls) => {
-            "; the enclosing run passes on only its URL, so put TLS settings such as tls_ca_file there"
+            "; the enclosing portalock run passes on only its URL, so put TLS settings such as tls_ca_file there"
         }
         _ => "",
     };

@@ -12,7 +12,10 @@ pub fn evict(client: &Client, arguments: &Evict) -> Outcome {
     let evicted = client.evict(&arguments.name, arguments.timeout)?;
     let name = quote(&arguments.name);
     let stays = evicted.pause.map(|stays| {
-        format!("the new master's pause lasts until {}: evict cannot end it", pause::end_of(stays))
+        format!(
+            "the new master's recovery pause lasts until {}: evict cannot end it",
+            pause::end_of(stays)
+        )
     });
     if evicted.holders.is_empty() && evicted.reaped == 0 && evicted.ended_pause.is_none() {
         let stays = stays.map(|stays| format!("; {stays}")).unwrap_or_default();

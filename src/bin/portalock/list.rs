@@ -30,7 +30,8 @@ pub fn list(client: &Client, arguments: &List) -> Outcome {
     })?;
     if is_truncated {
         say(
-            "the list is incomplete: the database has too many keys to find every period and reservation; list a lock by its exact name",
+            "the list is incomplete: the database has too many keys to find every hold period and \
+             reservation; list a lock by its exact name",
         );
     }
     Ok(exit::OK)

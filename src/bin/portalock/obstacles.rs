@@ -126,6 +126,6 @@ impl Blocking {
     /// The line that `--verbose` prints about this period.
     pub fn describe(&self) -> String {
         let (name, who) = (quote(&self.name), member::who(&self.holder));
-        format!("{name} has a period of {who} that ends {}", member::end_of(self.period))
+        format!("{name} is in the hold period of {who}, which ends {}", member::end_of(self.period))
     }
 }

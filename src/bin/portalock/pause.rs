@@ -11,13 +11,14 @@ use crate::output::span;
 /// The advice at the end of a message about a stored pause. That is a pause which a client has
 /// extended on the server, because it knows of an earlier holder with a longer session timeout or
 /// grace.
-pub const REMEDY: &str = "; if the last holder has ended, portalock evict ends the pause";
+pub const REMEDY: &str = "; if the last holder has exited, portalock evict ends the pause";
 
 /// Why and for how long a lock is not granted.
 pub fn reason(left: Duration) -> String {
     format!(
-        "the server has started or become master, and pauses for up to {} so that holders can return \
-         (the pause can begin as late as the first use of reconnect, and also follows FLUSHDB)",
+        "the server has started or become master, and is in its recovery pause for up to {} so \
+         that holders can reconnect (the pause can begin as late as the first use of reconnect, \
+         and also follows FLUSHDB)",
         rounded(left)
     )
 }
@@ -27,7 +28,7 @@ pub fn describe(pause: Pause) -> String {
     let (whom, remedy) =
         if pause.is_stored { ("", REMEDY) } else { (" for acquires with reconnect", "") };
     format!(
-        "paused{whom} until {}, so that holders can return to a new master{remedy}",
+        "paused{whom} until {}, so that holders can reconnect to a new master{remedy}",
         end_of(pause)
     )
 }

@@ -97,7 +97,9 @@ impl Rounds<'_> {
             let result = client.reap_all(&master, timeout, watch, &report);
             let _ = news.send(News::Ended(master.to_string(), result));
         });
-        started.map(drop).map_err(|error| Failure::of_system(&error, exit::SOFTWARE, "no thread"))
+        started
+            .map(drop)
+            .map_err(|error| Failure::of_system(&error, exit::SOFTWARE, "cannot start a thread"))
     }
 
     fn note_end(

@@ -45,19 +45,19 @@ pub(super) fn log(notice: &Notice, subject: &LogSubject<'_>, pause_hint: &str) {
         Notice::Blocked(Obstacle::Period(until)) => log::info!(
             channel, holder:%, state = "waiting",
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
-            "a period keeps the lock"
+            "a hold period keeps the lock taken"
         ),
         Notice::Unused if is_inner => {
-            log::debug!(channel, holder:%, state = "released"; "inner lock: its period is removed");
+            log::debug!(channel, holder:%, state = "released"; "inner lock: its hold period is removed");
         }
         Notice::Unused => {
-            log::info!(channel, holder:%, state = "released"; "the job has not started, so its period is given back");
+            log::info!(channel, holder:%, state = "released"; "the lock was given up unused, so its hold period is removed");
         }
         Notice::Blocked(Obstacle::Pause(until)) => log::info!(
             target: "portalock::pause",
             channel, holder:%, state = "waiting",
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
-            "the server waits once after its start or promotion, so that holders can return{pause_hint}"
+            "the server is in its recovery pause after a start or promotion, so that holders can reconnect{pause_hint}"
         ),
         Notice::Failed(error, _) if owner == Owner::Semaphore => {
             log::debug!(channel, holder:%, state = "failed", status:? = error.status(); "inner lock: {error}");
@@ -74,7 +74,8 @@ pub(super) fn log(notice: &Notice, subject: &LogSubject<'_>, pause_hint: &str) {
         }
         Notice::Shortened(timeouts) => log::warn!(
             channel, holder:%, state = "held", session_timeout_ms = timeouts.certain_for().as_millis();
-            "a sentinel or the node has a lower timeout now, so this hold has a shorter session"
+            "the failover timeout of a sentinel or the cluster node was lowered, so this lock now \
+             has a shorter session timeout"
         ),
         Notice::Verified => log::debug!(channel, holder:%, state = "held"; "a check has come back"),
         Notice::Suspended(cause) => log::warn!(

@@ -232,7 +232,7 @@ impl RetryPolicy {
 
     /// The error of an acquire whose time ended between two attempts: that of the last attempt.
     pub fn spent(&mut self) -> Error {
-        let none = || Error::new(Status::Timeout, "the time is up");
+        let none = || Error::new(Status::Timeout, "the timeout expired");
         self.before.take().unwrap_or_else(none)
     }
 

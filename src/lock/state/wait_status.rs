@@ -237,8 +237,8 @@ impl WaitStatus {
 /// Describes the period or pause that keeps the lock, for an error message. `None` if it has ended.
 fn describe(obstacle: Obstacle, now: Instant) -> Option<String> {
     let (what, end) = match obstacle {
-        Obstacle::Period(end) => ("a period", end),
-        Obstacle::Pause(end) => ("a pause for holders to return to a new master", end),
+        Obstacle::Period(end) => ("a hold period", end),
+        Obstacle::Pause(end) => ("a recovery pause", end),
     };
     Some(format!("{what} that ends in {}", describe_span(end.checked_duration_since(now)?)))
 }

@@ -100,8 +100,8 @@ impl ReservationTimes {
         self.warning.call_once(|| {
             log::warn!(
                 target: "portalock::setup", channel = names.channel();
-                "another client has longer times, which a new client cannot know after a restart or a failover: \
-                 add reservation_time={} to the URL of all clients",
+                "another client has a longer reservation time, which a new client cannot know \
+                 after a restart or a failover: add reservation_time={} to the URL of all clients",
                 longer.as_secs() + 1
             );
         });

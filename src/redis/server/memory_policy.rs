@@ -26,8 +26,8 @@ impl MemoryPolicy {
         {
             log::warn!(
                 target: "portalock::setup", policy;
-                "a full server evicts period and reservation keys, so a job can run twice: set maxmemory-policy to \
-                 noeviction"
+                "a server that is out of memory evicts the keys of hold periods and reservations, \
+                 so a job can run twice: set maxmemory-policy to noeviction"
             );
         }
     }

@@ -12,17 +12,17 @@ pub(super) fn warn_of_refusal(warning: Warning, refusal: &Refusal, in_cluster: b
         Warning::OldLogin => warn_of_refused_login(refusal.reason.status()),
         Warning::NoReaping(command) => warn_once!(
             command, answer = refusal.to_string().as_str();
-            "the server refuses a command, so silent clients cannot be disconnected"
+            "the server refuses a command, so unresponsive clients cannot be disconnected"
         ),
         Warning::NoNotes => warn_once!(
             target: "portalock::setup", answer = refusal.to_string().as_str();
-            "short acquires cannot get past a dead host without the rules {} {} {} {}",
+            "acquires with a short timeout cannot take over from a dead host without the ACL rules {} {} {} {}",
             rule::LINE_KEY, rule::SCRIPT, rule::TOKEN, rule::EXPIRE
         ),
         Warning::NoPeriod => warn_once!(
             target: "portalock::setup",
-            "the period ends with this process or its connection, because {}",
-            failure::of_script(refusal, "the period", rule::HOLD_KEY, in_cluster)
+            "the hold period ends with this process or its connection, because {}",
+            failure::of_script(refusal, "the hold period", rule::HOLD_KEY, in_cluster)
         ),
     }
 }

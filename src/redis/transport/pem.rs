@@ -64,7 +64,7 @@ pub(super) fn authorities(source: &PemSource) -> Result<Vec<CertificateDer<'stat
     if repaired_certificates(source).is_some_and(|all| all.len() > found.len()) {
         warn_once!(
             target: "portalock::setup",
-            "a certificate in tls_ca_pem is ignored; remove the quotes and escapes from the text"
+            "a certificate in tls_ca_pem is ignored; remove the quotes and escapes from the string"
         );
     }
     Ok(found)

@@ -27,7 +27,7 @@ pub(super) type Flaw = &'static str;
 
 pub(super) const NO_SECTION: Flaw = "it has none in PEM format";
 pub(super) const NOT_PEM: Flaw = "it is not valid PEM";
-const EMPTY: Flaw = "it has none, because the text is empty; check that its variable is set";
+const EMPTY: Flaw = "it has none, because the string is empty; check that its variable is set";
 const PLACEHOLDER: Flaw =
     "it has none in PEM format, and looks like a variable that is not set or not expanded";
 const PATH: Flaw =

@@ -75,7 +75,7 @@ fn evict_while_a_reader_returns(leaves_again: bool) {
         barrier.open();
         let error = failure(evicting.join().unwrap());
         assert!(
-            error.status() == Status::Unclear && error.message().contains("is away"),
+            error.status() == Status::Unclear && error.message().contains("is disconnected"),
             "{error}"
         );
     });

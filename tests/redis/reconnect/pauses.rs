@@ -88,7 +88,7 @@ fn the_release_of_a_writer_that_has_returned_ends_the_pause_of_its_lock_alone() 
         [other.lock("read", long.clone()).unwrap(), other.lock("new", long).unwrap(), second]
     {
         let error = failure(paused.acquire(Wait::For(ms(300))));
-        assert!(error.message().contains("holders to return"), "{}: {error}", paused.name());
+        assert!(error.message().contains("holders to reconnect"), "{}: {error}", paused.name());
     }
     // The evidence is for one term.
     writer.release_wait(LONG).unwrap();
@@ -197,7 +197,7 @@ fn a_stored_pause_is_named_to_all_and_is_not_stored_again_after_its_removal() {
     assert!(granted.recv_timeout(ms(1_200)).is_err());
     let error = failure(client(&url).lock("job", brief()).unwrap().acquire(Wait::For(ms(100))));
     assert!(
-        error.status() == Status::Server && error.message().contains("holders to return"),
+        error.status() == Status::Server && error.message().contains("holders to reconnect"),
         "{error}"
     );
     server.run::<()>(&["HDEL", "job-lock-hold", "pause"]);
@@ -211,7 +211,10 @@ fn a_stored_pause_is_named_to_all_and_is_not_stored_again_after_its_removal() {
         &format!("0 {}", (seconds + 600) * 1_000),
     ]);
     let error = failure(client(&url).lock("old", LockOptions::new()).unwrap().try_acquire());
-    assert!(error.status() == Status::Locked && error.message().contains("a pause"), "{error}");
+    assert!(
+        error.status() == Status::Locked && error.message().contains("a recovery pause"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -230,7 +233,7 @@ fn a_single_attempt_at_a_semaphore_waits_for_the_end_of_a_pause() {
         }
         let error = failure(permit(&client(&server.url())).acquire(Wait::For(ms(300))));
         assert!(
-            error.status() == Status::Server && error.message().contains("holders to return"),
+            error.status() == Status::Server && error.message().contains("holders to reconnect"),
             "{error}"
         );
     });

@@ -246,9 +246,8 @@ fn failed_steps(words: &[&str], lacking: Option<&str>) -> Vec<(String, Vec<&'sta
                 .any(|cells| cells[0] == status && said.contains(&cells[1]));
             assert!(known, "the table does not say that {step} ends with {status}: {said}");
             let told = lacking.is_some_and(|rule| match status.as_str() {
-                "PL_TIMEOUT" => {
-                    said.contains(&format!("refuses what the rule {rule} allows: NOPERM"))
-                }
+                "PL_TIMEOUT" => said
+                    .contains(&format!("refuses a command that needs the ACL rule {rule}: NOPERM")),
                 _ => names_rule(&said, rule),
             });
             assert!(told, "the error of {step} does not name {lacking:?}: {said}");

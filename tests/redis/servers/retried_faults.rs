@@ -103,7 +103,7 @@ fn a_paused_server_fails_a_health_check() {
     assert!(wait_until(at_most(ms(5_000)), || !lock.is_held()));
     let error = failure(lock.release());
     assert_eq!(error.status(), Status::Lost);
-    assert!(error.message().contains("health check"), "{error}");
+    assert!(error.message().contains("heartbeat"), "{error}");
 }
 
 #[test]

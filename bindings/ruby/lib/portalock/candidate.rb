@@ -22,7 +22,8 @@ module Portalock
       hold(timeout, &block)
       raise @error if @error && !@lost
 
-      Log.write(:warn, "a lost term has ended with #{@error.class}: #{@error.message}", @error.class) if foreign_error?
+      Log.write(:warn, "the campaign's block raised an error after leadership was lost: #{@error.class}: " \
+                       "#{@error.message}", @error.class) if foreign_error?
       @lock.note_lost_term if @lost
       @lost
     end

@@ -15,7 +15,7 @@ module Portalock
               "the job's callbacks run: take it from the arguments. If nil is intended, use to_s"
     SYMBOL_KEY = "key: %s is a constant, so all jobs share one limit. Write it as a string, or use a proc such as " \
                  "->(id) { id } for a limit per argument"
-    NO_GROUP = "a further limit without group: renames the previous limit's lock, so workers with and without it " \
+    NO_GROUP = "an additional limit without group: renames the previous limit's lock, so workers with and without it " \
                "do not limit each other. Give each limit that you add a group: of its own"
     private_constant :CONFLICTS, :OVERRUNS, :NIL_KEY, :SYMBOL_KEY, :NO_GROUP
 

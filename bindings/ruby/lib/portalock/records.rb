@@ -35,7 +35,7 @@ module Portalock
         Log.once(:transaction, format(IN_TRANSACTION, name.inspect)) if in_transaction?
       rescue StandardError => e
         # Only warn: the acquire must not fail, because the program may use no database under this lock.
-        Log.once(:query_cache, "the query cache cannot be cleared after a grant: #{e.class}: #{e.message}")
+        Log.once(:query_cache, "the query cache cannot be cleared after acquiring a lock: #{e.class}: #{e.message}")
       end
 
       # During a request or a job, the cache store keeps a local copy of what it has read, even of a miss. The null
@@ -48,7 +48,8 @@ module Portalock
 
         copy.clear unless store.is_a?(::ActiveSupport::Cache::NullStore)
       rescue StandardError => e
-        Log.once(:local_cache, "Rails.cache's local copy cannot be cleared after a grant: #{e.class}: #{e.message}")
+        Log.once(:local_cache, "Rails.cache's local copy cannot be cleared after acquiring a lock: #{e.class}: " \
+                               "#{e.message}")
       end
 
       # Before Rails 7.1, +clear_query_caches_for_current_thread+ misses the connections of a program that uses Active

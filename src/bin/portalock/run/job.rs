@@ -66,7 +66,7 @@ impl<'a> Job<'a> {
                 }
                 Err(Gone) => {
                     kill_adopted(guard);
-                    return Err(Failure::new(exit::SOFTWARE, "the guard of the job was killed"));
+                    return Err(Failure::new(exit::SOFTWARE, "the job-guard process was killed"));
                 }
             }
         }
@@ -85,7 +85,7 @@ impl<'a> Job<'a> {
                 Ok(Some(Report::Empty)) => self.is_empty = true,
                 Ok(Some(_)) => {}
                 Err(Gone) => {
-                    say("the guard of the job was killed; portalock kills the job");
+                    say("the job-guard process was killed; portalock kills the job");
                     self.processes.signal_command(Signal::KILL);
                     kill_adopted(self.guard);
                     self.is_empty = true;

@@ -152,9 +152,7 @@ impl StatusLine<'_> {
         let mut parts = vec![format!("waiting for {}", names.join(" and "))];
         // The pause comes first, because a narrow terminal cuts the end.
         let paused = deferral::left().map(pause::rounded);
-        parts.extend(
-            paused.iter().map(|left| format!("the server pauses {left} for holders to return")),
-        );
+        parts.extend(paused.iter().map(|left| format!("the recovery pause ends in {left}")));
         match &self.members {
             Some(Ok(found)) => {
                 // Show the place and the holder only for one ordinary lock. With a semaphore or a
@@ -166,7 +164,7 @@ impl StatusLine<'_> {
                 let left = found.period.as_ref().map(|found| whole(found.period.left()));
                 let is_held = members.iter().any(|member| member.state == State::Held);
                 // The period comes first, because a narrow terminal cuts the end.
-                parts.extend(left.iter().map(|left| format!("a period ends in {left}")));
+                parts.extend(left.iter().map(|left| format!("a hold period ends in {left}")));
                 if self.arguments.is_plain() && (is_held || left.is_none() && paused.is_none()) {
                     parts.push(holder_text(&members, &own, member::now_ms(), less));
                 }

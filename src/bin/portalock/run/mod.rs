@@ -91,7 +91,7 @@ fn run_terms(
         match run_once(client, &guard, &lock, inbox, arguments)? {
             End::Status(code) => return Ok(code),
             End::Lost if !arguments.campaign || inbox.was_asked_to_end() => return Ok(exit::LOST),
-            End::Lost => say("the run campaigns again"),
+            End::Lost => say("campaigning again: the command restarts once the lock is acquired"),
         }
         // The next attempt gets a new lock object and a new guard, but keeps the client. A new
         // client might be unable to read the password and TLS files: they may be pipes, or have
@@ -173,7 +173,7 @@ fn run_once(
         // The guard was killed, and may have started the job without reporting that. Keep the
         // period, or the job could run twice.
         (Some(_), Err(failure)) if has_guard && failure.code == exit::SOFTWARE => {
-            say("the command may have started, so its period stays");
+            say("the command may have started, so its hold period stays in effect");
         }
         (_, Err(failure)) => {
             let is_unstarted = !has_guard || failure.code != exit::SOFTWARE;

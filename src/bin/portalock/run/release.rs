@@ -62,7 +62,7 @@ pub fn release_unused(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> O
     {
         let name = quote(lock.name());
         say(&format!(
-            "the command did not start, but its period may keep {name} taken: {why}; portalock evict ends it"
+            "the command did not start, but its hold period may keep {name} taken: {why}; portalock evict ends it"
         ));
     }
     release_lock(lock, inbox, arguments)

@@ -148,8 +148,8 @@ fn tell_further_periods(arguments: &Run) {
         && !further.is_empty()
     {
         say(&format!(
-            "--once-per also keeps {} for {}, so other jobs may be skipped or have to wait; to hold a lock only while the job \
-             runs, take it in a nested run",
+            "--once-per also keeps {} for {}, so other jobs may be skipped or have to wait; to \
+             hold a lock only while the job runs, take it in a nested portalock run",
             further.join(" and "),
             span(period)
         ));

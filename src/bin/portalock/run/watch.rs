@@ -255,7 +255,7 @@ impl<'a> Watch<'a> {
         }
         let (now, limit) = (uptime(), self.deadline.limit());
         let then = match self.arguments.on_lost {
-            OnLost::Ignore => "the command goes on without the lock",
+            OnLost::Ignore => "the command continues without the lock",
             // The grace is over, so another client may already run its job. This job gets no time
             // to clean up.
             OnLost::Kill | OnLost::Stop if limit <= now => "portalock kills the command",
@@ -301,8 +301,8 @@ impl<'a> Watch<'a> {
     fn warn_of_survivors(&mut self) {
         if self.arguments.campaign && self.job.has_survivors() {
             say(&format!(
-                "the command has left processes behind, and they go on after the release of {}; --hold-for-job keeps the lock \
-                 until they have exited",
+                "the command has left processes behind, and they keep running after the release \
+                 of {}; --hold-for-job keeps the lock until they have exited",
                 quote(&self.arguments.name)
             ));
         }

@@ -84,6 +84,6 @@ fn a_policy_that_evicts_periods_is_found_also_without_config() {
             (Severity::Fine, Severity::Fine)
         };
         assert_eq!(severities, expected, "{found:?}");
-        assert_eq!(found.why.contains("period and reservation keys"), evicts, "{found:?}");
+        assert_eq!(found.why.contains("hold periods and reservations"), evicts, "{found:?}");
     }
 }

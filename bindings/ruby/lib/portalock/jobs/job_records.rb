@@ -10,8 +10,8 @@ module Portalock
   class JobRecords
     include Opaque
 
-    UNSAVED = "a record among the arguments has unsaved changes, so it is not reloaded after the grant, and may be " \
-              "stale. Load it again in perform"
+    UNSAVED = "a record among the arguments has unsaved changes, so it is not reloaded after the lock is acquired, " \
+              "and may be stale. Load it again in perform"
     private_constant :UNSAVED
 
     # @param serialized [Array] the arguments as the queue has stored them

@@ -26,7 +26,7 @@ module Portalock
       @is_own = holder.label&.end_with?(JobPlace.label_ending(@job))
       return if @is_own
 
-      Locked.new("#{second_place.name.inspect} keeps the period of an interrupted job: #{holder.label}")
+      Locked.new("#{second_place.name.inspect} keeps the hold period of an interrupted job: #{holder.label}")
     rescue Error => e
       raise if e.retryable?
 
@@ -50,7 +50,7 @@ module Portalock
       lock = second_place(rest).lock(@client, @job, 1)
       lock.acquire.release
     rescue Error => e
-      warn_of("cannot be kept, so another job may run in it", e)
+      warn_of("cannot be kept, so another job may run during that time", e)
     ensure
       lock&.close
     end
@@ -66,7 +66,7 @@ module Portalock
     end
 
     def warn_of(text, error)
-      Log.write(:warn, "the period of an interrupted job #{text}: #{error.message}", :kept_period)
+      Log.write(:warn, "the hold period of an interrupted job #{text}: #{error.message}", :kept_period)
       nil
     end
   end

@@ -30,8 +30,9 @@ module Portalock
       own = @holders.find { |holder| holder.period_only && holder.label&.end_with?(JobPlace.label_ending(job)) }
       return unless own
 
-      text = "#{job.title} job #{job.id} meets its own period, which keeps #{@place.name.inspect} taken until " \
-             "#{own.period_ends.getutc}. If the job has not finished and should run now, use portalock evict"
+      text = "#{job.title} job #{job.id} meets its own period: an earlier run of this job began a hold period, which " \
+             "keeps #{@place.name.inspect} taken until #{own.period_ends.getutc}. If the job has not finished and " \
+             "should run now, use portalock evict"
       Log.write(:warn, text, :own_period)
     end
   end

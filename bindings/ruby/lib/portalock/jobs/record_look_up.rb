@@ -9,10 +9,11 @@ module Portalock
   # default scopes, and through the application's own locator or +find+.
   # @api private
   class RecordLookUp
-    MAYBE_STALE = "%s.find has given no fresh record, and %s. So a job's argument may " \
-                  "be stale after the grant. Load it again in perform"
-    NO_ROW = "the reload of a job's %s has found no row, so the job runs with the copy from before the grant. Unless " \
-             "the record was deleted, updates can be lost: set reload: false, and load it again in perform"
+    MAYBE_STALE = "%s.find has given no fresh record, and %s. So a job's argument may be stale once the lock is " \
+                  "acquired. Load it again in perform"
+    NO_ROW = "the reload of a job's %s has found no row, so the job runs with the copy loaded before the lock was " \
+             "acquired. Unless the record was deleted, updates can be lost: set reload: false, and load it again in " \
+             "perform"
     private_constant :MAYBE_STALE, :NO_ROW
 
     # @return [Hash] the changes that the record's own callbacks have made at the look-up, such as defaults

@@ -126,12 +126,12 @@ impl Guard {
         let why = match self.socket.next_report() {
             Ok(Some(Report::Failed(error))) => {
                 format!(
-                    "the guard of the job cannot start: {}",
+                    "the job-guard process cannot start: {}",
                     io::Error::from_raw_os_error(error)
                 )
             }
             Ok(_) => return None,
-            Err(Gone) => "the guard of the job was killed".to_owned(),
+            Err(Gone) => "the job-guard process was killed".to_owned(),
         };
         Some(Failure::new(exit::SOFTWARE, why))
     }
