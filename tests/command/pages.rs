@@ -50,7 +50,7 @@ fn every_help_page_has_all_sections() {
 #[test]
 fn the_short_help_of_run_shows_the_everyday_options_first() {
     let page = help(&Server::start(), &["run", "-h"]);
-    let first = options(page.split_once("More about the lock:").unwrap().0);
+    let first = options(page.split_once("More lock options:").unwrap().0);
     for option in ["--nonblock", "--wait", "--once-per", "--shared", "--reconnect", "--command"] {
         assert!(first.contains(option), "{option}: {page}");
     }
@@ -152,7 +152,7 @@ fn the_manual_page_of_run_agrees_with_its_help() {
     for option in shown.iter().filter(|option| *option != "--") {
         assert!(source.contains(option.as_str()), "{option}");
     }
-    assert!(source.contains("The same: -e\n"), "{source}");
+    assert!(source.contains("Aliases: -e\n"), "{source}");
     let synopsis = source.split(".SH ").find(|part| part.starts_with("SYNOPSIS")).unwrap();
     assert!(synopsis.contains("[-w|--wait SECONDS]"), "{synopsis}");
     assert!(synopsis.trim_end().ends_with(" NAME [CMD...]"), "{synopsis}");

@@ -10,12 +10,18 @@ use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum, ValueHint};
 
 use crate::pages;
 
-/// Distributed locks held by a live Redis subscription
+/// Distributed locks on Redis, like flock(1) across hosts
 ///
-/// Runs commands under a lock that many hosts share, and shows who holds a lock. A lock is free as
-/// soon as the process that holds it exits.
+/// Use `portalock run NAME -- CMD` to run a command on only one host at a time. Use `portalock
+/// holders NAME` to see who holds that lock, and `portalock doctor` to check your Redis
+/// configuration. portalock connects to redis://127.0.0.1:6379 unless you set PORTALOCK_URL, --url
+/// or --url-file.
 ///
-/// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
+/// A lock is a live pub/sub subscription, so there is no TTL to choose or renew. By default, the
+/// lock is free as soon as its holder exits or crashes. Locks are fair: waiters are served in order
+/// of arrival.
+///
+/// SECONDS is a number, such as 2.5, or a duration with a unit, such as 500ms, 5s, 5m or 1h.
 #[derive(Debug, Parser)]
 #[command(name = "portalock", version, args_override_self = true, max_term_width = 100)]
 #[command(after_long_help = pages::ALL.text())]
@@ -32,7 +38,7 @@ pub struct Arguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Server")]
 pub struct Server {
-    /// The server: redis[s]://[USER[:PASSWORD]@]HOST[:PORT][/DB],
+    /// The Redis server's URL: redis[s]://[USER[:PASSWORD]@]HOST[:PORT][/DB],
     /// unix:///PATH[?db=N&user=USER&pass=PASSWORD], redis[s]-sentinel://HOST[:PORT][,...]/MASTER or
     /// redis[s]-cluster://HOST[:PORT][,...]
     ///
@@ -40,17 +46,17 @@ pub struct Server {
     /// URL in a file (--url-file) or in PORTALOCK_URL.
     #[arg(long, global = true, value_name = "URL", value_hint = ValueHint::Url)]
     pub url: Option<String>,
-    /// Read the server's URL from the first line of this file; - is standard input
+    /// Read the server's URL from the first line of this file (- for standard input)
     ///
-    /// If the user or the password in the file changes, portalock logs in again and keeps its lock.
-    /// Other changes need a restart.
+    /// If the user name or password in the file changes, portalock logs in again without losing its
+    /// lock. Other changes take effect only when you restart portalock.
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(conflicts_with = "url")]
     pub url_file: Option<PathBuf>,
-    /// Read the password from the first line of this file, and again when it changes
+    /// Read the password from the first line of this file, and reload it when it changes
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub password_file: Option<PathBuf>,
-    /// Add this prefix to each lock name on the server
+    /// Add this prefix to every lock name, for example to separate staging from production
     #[arg(long, global = true, value_name = "TEXT")]
     pub prefix: Option<String>,
     #[command(flatten)]
@@ -64,13 +70,13 @@ pub struct Tls {
     /// Trust the CAs in this PEM file instead of the system's CAs
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub tls_ca: Option<PathBuf>,
-    /// The client's certificate, a PEM file
+    /// Present the client certificate in this PEM file
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub tls_cert: Option<PathBuf>,
-    /// The private key for --tls-cert, if it is in another PEM file
+    /// Read the private key for --tls-cert from this PEM file, if it is stored separately
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub tls_key: Option<PathBuf>,
-    /// The name in the server's certificate, if it is not the host in the URL
+    /// Expect this name in the server's certificate, instead of the host in the URL
     #[arg(long, global = true, value_name = "NAME")]
     pub tls_server_name: Option<String>,
     /// Accept any certificate. An attacker on the network can then read and change everything
@@ -81,70 +87,87 @@ pub struct Tls {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a command under a lock
+    /// Run a command while holding a lock
     ///
-    /// Waits for the lock, runs the command, and releases the lock when the command exits. By
-    /// default no other client holds the lock meanwhile, on any host. The short options match
-    /// flock(1).
+    /// Waits for the lock NAME, runs the command, and releases the lock when the command exits. By
+    /// default the lock is exclusive across all hosts that use the same Redis server. Use -n to
+    /// give up if the lock is taken, -w to limit the wait, or --once-per for a cron job that is
+    /// installed on several hosts. The short options match those of flock(1).
     ///
-    /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
+    /// If the lock is lost, for example because Redis becomes unreachable, portalock stops the
+    /// command and the processes that it started, and exits with status 75. See --on-lost and
+    /// --reconnect to change this.
+    ///
+    /// SECONDS is a number, such as 2.5, or a duration with a unit, such as 500ms, 5s, 5m or 1h.
     #[command(after_long_help = pages::RUN.text())]
     Run(Box<Run>),
-    /// Show who holds a lock and who waits for it
+    /// Show who holds a lock and who is waiting for it
     ///
-    /// Lists the holders of each lock, then its waiters in queue order. Each client describes
-    /// itself, and its times come from its own clock. This command does not join the queue. It also
-    /// shows the pause in which a new server grants no lock with --reconnect, once a client has
-    /// tried to acquire it. It leaves out waiters behind the first on a shared connection.
+    /// Use this to find out why you cannot get a lock. It lists the holders of each lock and then
+    /// the waiters in queue order, without joining the queue itself. Each client reports its own
+    /// details, so the times come from that client's clock. Waiters in programs that use the
+    /// shared_connection option can be missing from the list.
+    ///
+    /// A client shown as "silent" is connected but unresponsive. A holder shown as "away" is
+    /// disconnected, but keeps its lock because it uses --reconnect.
+    ///
+    /// After a restart or failover, clients that use --reconnect wait so that earlier holders can
+    /// reconnect. This recovery pause is shown too, once a client has tried to acquire the lock.
     #[command(after_long_help = pages::HOLDERS.text())]
     Holders(Holders),
     /// Show all locks that are in use
     ///
-    /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a
-    /// cluster, across all masters. It sends nothing to other programs' channels. The table also
-    /// shows locks in a new master's pause.
+    /// Lists each lock with its holder, how long it has been held, and the number of waiters. In a
+    /// cluster, the list covers all masters. It also includes locks that cannot be acquired yet
+    /// because of the recovery pause after a restart or failover. Listing sends nothing to the
+    /// pub/sub channels of other applications.
     #[command(after_long_help = pages::LIST.text())]
     List(List),
-    /// Show who leads an election
+    /// Show the current leader of an election
     ///
-    /// Prints the label, the host and the process of the leader, which is the holder of the lock.
-    /// Any number of clients can watch: together they ask the leader as often as one does.
+    /// The leader is the client that holds the election's lock, for example through `portalock run
+    /// --campaign`. This prints the leader's label, host and process ID. Any number of clients can
+    /// use --watch, because together they query the leader only as often as a single watcher would.
     #[command(after_long_help = pages::LEADER.text())]
     Leader(Leader),
-    /// Wait until a lock is free, without taking it
+    /// Wait until a lock is free, without acquiring it
     ///
-    /// Checks at least once a second, until no client holds the lock or waits for it. Another
-    /// client may have the lock by the time this command exits. To hold the lock, use
-    /// `portalock run`.
+    /// Use this to wait for work on another host to finish. It checks at least once a second until
+    /// the lock has no holders or waiters. Another client may acquire the lock right afterwards, so
+    /// use `portalock run` if you need mutual exclusion.
     #[command(after_long_help = pages::WAIT.text())]
     Wait(Wait),
-    /// Disconnect holders and waiters that do not answer
+    /// Disconnect unresponsive holders and waiters
     ///
-    /// Asks the holders and waiters of the lock for a sign of life, and disconnects each one that
-    /// does not answer. Its process has stalled, or its host has vanished and the server has not
-    /// noticed. Waiters do this by themselves, so this is for locks that have no waiters, and for
-    /// programs whose user may not run CLIENT KILL.
+    /// Use this to free a lock whose holder has stalled, or whose holder's host has gone down
+    /// without Redis noticing. Waiters normally do this automatically, so you need it only if a
+    /// lock has no waiters, or if their Redis user may not run CLIENT KILL.
     ///
-    /// It first waits out a silent client's session timeout and grace, so that the client has
-    /// stopped working.
+    /// portalock pings every holder and waiter of the lock. Before it disconnects a client that
+    /// does not answer, it waits for that client's session timeout plus grace period, so that the
+    /// client has time to stop its work. To take a lock from a holder that still answers, use
+    /// `portalock evict`.
     #[command(after_long_help = pages::REAP.text())]
     Reap(Reap),
-    /// Take a lock from a job that hangs
+    /// Take a lock away from its holder, such as a hung job
     ///
-    /// Tells each holder that it has lost the lock. The holder gets its grace before the next
-    /// grant, and keeps its other locks. A holder that does not answer is disconnected. The user
-    /// needs permission to run CLIENT KILL.
+    /// Notifies each holder that it has lost the lock. The holder gets its grace period to stop
+    /// before another client acquires the lock, and keeps any other locks. An unresponsive holder
+    /// is disconnected. Eviction also ends a hold period set by --once-per or --hold-at-least. Your
+    /// Redis user needs permission to run CLIENT KILL.
     ///
-    /// It also ends a stored pause: the longer wait on a new server that a client has asked for,
-    /// because it knows of a holder with a longer session timeout or grace. That holder may still
-    /// be running, so make sure it has exited. A new server's ordinary pause is not affected.
+    /// After a restart or failover, a client extends the recovery pause if it knows of an earlier
+    /// holder with a longer session timeout or grace period. Eviction ends this extension, which
+    /// the output calls a "stored pause", but not the ordinary recovery pause. The earlier holder
+    /// may still be running, so first make sure that it has exited.
     #[command(after_long_help = pages::EVICT.text())]
     Evict(Evict),
-    /// Check a server for problems that endanger locks
+    /// Check whether a Redis server is set up safely for locks
     ///
-    /// Checks the kind of server, its settings, the user's permissions, and the round-trip time.
-    /// For each problem it says why it matters, and how to fix it. It also takes and releases a
-    /// trial lock with an unused name. It changes no keys or settings.
+    /// Run this before you go to production, or when locks misbehave. It checks the type of server,
+    /// its settings, your Redis user's permissions and the round-trip time, and explains why each
+    /// problem matters and how to fix it. It also acquires and releases a test lock with an unused
+    /// name. It changes no keys or settings.
     #[command(after_long_help = pages::DOCTOR.text())]
     Doctor(Doctor),
 }
@@ -171,168 +194,199 @@ impl Command {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("period").multiple(true))]
 pub struct Run {
-    /// Do not wait, whatever -w says. If another client holds the lock, exit with the conflict exit
-    /// code
+    /// Give up at once if the lock is taken, and exit with the status set by -E; overrides -w
     #[arg(short, long, visible_alias = "nb")]
     pub nonblock: bool,
-    /// Wait at most this long, then exit with the conflict exit code; 0 is the same as -n
+    /// Give up after waiting this long, and exit with the status set by -E; 0 is the same as -n
     ///
-    /// Without -w and -n the wait has no limit, but it ends if the server cannot be reached at the
-    /// start. With -w, portalock tries to reach the server during this time.
+    /// Without -w or -n, portalock waits indefinitely for the lock, but fails if the server is
+    /// unreachable at startup. With -w, it keeps trying to connect until the time is up.
     #[arg(short, long, visible_alias = "timeout", value_name = "SECONDS")]
     #[arg(value_parser = seconds)]
     wait: Option<Duration>,
-    /// The exit status if -n or -w ends the wait, 0 to 255
+    /// Exit with this status (0 to 255) when giving up because of -n or -w
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1)]
     #[arg(default_value_if("once_per", ArgPredicate::IsPresent, "0"))]
     pub conflict_exit_code: u8,
-    /// Run the job on one host, and at most once in this time; for cron
+    /// Run the command at most once in this time across all hosts; intended for cron
     ///
-    /// This is short for --hold-at-least SECONDS --no-linger -E 0, and -w with a tenth of that
-    /// period, at most 2 minutes. -w, -n, -E and --hold-at-least override it. Choose a period that
-    /// is shorter than the time between two runs.
+    /// The first host to acquire the lock runs the command. The lock stays taken for SECONDS from
+    /// that moment (the hold period), so the other hosts skip the command and exit with status 0.
+    /// Choose a hold period shorter than the interval of your schedule, such as 20h for a daily
+    /// job.
     ///
-    /// The locks of --with and --with-shared get the same period, so other jobs that need them are
-    /// skipped or have to wait. To hold a second lock only while the job runs, start a second
-    /// `portalock run` inside the first.
+    /// This is short for --hold-at-least SECONDS --no-linger -E 0, plus -w with a tenth of the hold
+    /// period, up to 2 minutes. An explicit -w, -n, -E or --hold-at-least takes precedence.
+    ///
+    /// Locks added by --with and --with-shared get the same hold period, so other jobs that need
+    /// them are skipped or have to wait. To hold a second lock only while the command runs, nest a
+    /// second `portalock run` inside the first.
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, group = "period")]
     #[arg(allow_negative_numbers = true, conflicts_with = "shared")]
     once_per: Option<Duration>,
-    /// Hold the lock together with others that use -s
+    /// Acquire a shared (read) lock, which other readers can hold at the same time
     #[arg(short, long, overrides_with = "exclusive")]
     pub shared: bool,
-    /// Hold one of N permits of a semaphore, 1 to 256; PORTALOCK_SLOT says which
+    /// Let up to N commands (1 to 256) run at a time, by using NAME as a semaphore
+    ///
+    /// Each command holds one of the N permits, and finds its slot number, counted from 0, in
+    /// PORTALOCK_SLOT.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256))]
     #[arg(conflicts_with_all = ["shared", "with", "with_shared"])]
     #[arg(allow_negative_numbers = true)]
     pub permits: Option<u32>,
-    /// Count the lock as lost this long after the grant, so that a command that hangs does not keep
-    /// it; 0 is no limit
+    /// Limit how long the lock is held, so that a hung command cannot keep it; 0 means no limit
     ///
-    /// --on-lost, --grace and --campaign apply as after any loss. A longer --hold-at-least still
-    /// keeps the lock.
+    /// When the limit is reached, portalock treats the lock as lost, so --on-lost, --grace and
+    /// --campaign apply. If --hold-at-least is longer, the lock still stays taken for that time.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     #[arg(allow_negative_numbers = true)]
     pub hold_at_most: Option<Duration>,
-    /// Keep the lock through a reset, a restart or a failover, if a master answers within the
-    /// session timeout
+    /// Keep the lock through a dropped connection, a Redis restart or a failover
     ///
-    /// In return, the next command waits for the session timeout and the grace if this host dies,
-    /// and after a server's start or a failover. portalock reports that pause. Give all clients of
-    /// the lock this option, and the same times.
+    /// The lock survives if portalock reaches a master again within the session timeout. In return,
+    /// if this host dies, the next holder has to wait for the session timeout plus the grace
+    /// period. Clients also wait at least that long after a server start or a failover, so that
+    /// earlier holders can reconnect. portalock tells you when it is waiting for this recovery
+    /// pause.
+    ///
+    /// Use this option on all clients of the lock, with the same session timeout and grace period.
     #[arg(long)]
     pub reconnect: bool,
-    /// Get a fencing token, a number that increases with each exclusive grant, for
-    /// PORTALOCK_FENCING_TOKEN
+    /// Pass a fencing token to the command in PORTALOCK_FENCING_TOKEN
+    ///
+    /// The token is a number that increases each time the lock is acquired exclusively with
+    /// fencing. Send it with every write, so that your database can reject late writes from a
+    /// former holder.
     #[arg(long)]
     pub fence_env: bool,
-    /// Run this with the shell: $SHELL -c, or /bin/sh -c
+    /// Run this command line with $SHELL -c, or with /bin/sh -c if SHELL is not set
     #[arg(short = 'c', long = "command", value_name = "COMMAND", conflicts_with = "program")]
     #[arg(value_hint = ValueHint::CommandString)]
     pub shell_command: Option<OsString>,
-    /// Say when the wait begins and ends, and why it failed
+    /// Report when the wait for the lock begins and ends, and why it failed
     #[arg(short, long)]
     pub verbose: bool,
-    /// Hold the lock exclusively; this is the default
+    /// Acquire an exclusive (write) lock; this is the default
     #[arg(short = 'x', visible_short_alias = 'e', long, overrides_with = "shared")]
-    #[arg(help_heading = "More about the lock")]
+    #[arg(help_heading = "More lock options")]
     pub exclusive: bool,
-    /// With --permits: hold K of them, all or none; PORTALOCK_SLOTS says which
+    /// With --permits: acquire K permits instead of one
     ///
-    /// The run waits its turn for the permits. While it is first in the queue, it may already hold
-    /// some of them.
+    /// The command starts only when portalock has all K permits, and finds their slot numbers in
+    /// PORTALOCK_SLOTS. portalock waits its turn in the queue. Once it is first, it may hold some
+    /// of the permits while it waits for the rest.
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=256))]
     #[arg(requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
-    #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
+    #[arg(allow_negative_numbers = true, help_heading = "More lock options")]
     pub take: Option<u32>,
-    /// With --permits: accept holders with a different N, and take only slots below this run's N
+    /// With --permits: allow other holders to use a different N, so that you can change the limit
     ///
-    /// The holders never exceed the greatest N in use. Without this option, a different N is an
-    /// error.
+    /// Each client takes only slots below its own N, so the number of holders never exceeds the
+    /// largest N in use. Without this option, a different N is an error.
     #[arg(long, requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
-    #[arg(help_heading = "More about the lock")]
+    #[arg(help_heading = "More lock options")]
     pub resizable: bool,
-    /// Hold this lock too, exclusively: all locks or none, without a deadlock; can be repeated
-    #[arg(long, value_name = "NAME", help_heading = "More about the lock")]
-    pub with: Vec<String>,
-    /// Like --with, but shared with other readers
-    #[arg(long, value_name = "NAME", help_heading = "More about the lock")]
-    pub with_shared: Vec<String>,
-    /// Keep the lock for at least this long after the grant, even if the command exits earlier
+    /// Also acquire this lock exclusively; can be repeated
     ///
-    /// With -n, a short job that several hosts start at about the same time runs once. The server
-    /// keeps the lock even if portalock is killed. portalock exits when the period is over.
+    /// portalock acquires all the locks or none, and avoids deadlocks whatever order you list them
+    /// in.
+    #[arg(long, value_name = "NAME", help_heading = "More lock options")]
+    pub with: Vec<String>,
+    /// Like --with, but acquire a shared (read) lock
+    #[arg(long, value_name = "NAME", help_heading = "More lock options")]
+    pub with_shared: Vec<String>,
+    /// Keep the lock taken for at least this long (the hold period), even if the command exits
+    /// earlier
+    ///
+    /// The hold period starts when the lock is acquired. Combine this with -n so that a short job
+    /// runs only once when several hosts start it at about the same time. The lock stays taken even
+    /// if portalock is killed. Unless you use --no-linger, portalock waits for the hold period to
+    /// end before it exits.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, group = "period")]
-    #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
+    #[arg(allow_negative_numbers = true, help_heading = "More lock options")]
     hold_at_least: Option<Duration>,
-    /// With a period: exit with the command, and let the server keep the lock for the rest of the
-    /// period
-    #[arg(long, requires = "period", help_heading = "More about the lock")]
+    /// With --hold-at-least: exit as soon as the command does, and let the server keep the lock
+    /// taken for the rest of the hold period
+    #[arg(long, requires = "period", help_heading = "More lock options")]
     #[arg(default_value_if("once_per", ArgPredicate::IsPresent, "true"))]
     pub no_linger: bool,
-    /// After a loss, wait for the lock again and restart the command; stop when the command exits
-    /// on its own
-    #[arg(long, conflicts_with = "shared", help_heading = "More about the lock")]
+    /// If the lock is lost, wait for it again and restart the command (leader election)
+    ///
+    /// Run this on several hosts to keep one instance of a service active while the others stand
+    /// by. portalock exits when the command exits on its own.
+    #[arg(long, conflicts_with = "shared", help_heading = "More lock options")]
     pub campaign: bool,
-    /// How long the lock counts as held while the server does not answer, from 0.1 seconds to a
-    /// year
+    /// Treat the lock as lost if the server answers no heartbeat for this long (0.1 seconds to a
+    /// year)
     ///
-    /// After this time the lock is lost. Other clients wait for this time plus --grace before they
-    /// take the lock from a silent holder. The default is 10 seconds, and with --reconnect at least
-    /// the time of a failover, or what fits into the URL's max_pause.
+    /// Other clients wait for this time plus the grace period (--grace) before they take the lock
+    /// from an unresponsive holder. A longer timeout therefore tolerates longer stalls, but delays
+    /// the takeover from a dead host.
+    ///
+    /// The default is 10 seconds. With --reconnect and a Sentinel or cluster URL, the default is
+    /// long enough to outlast a failover. With --reconnect and max_pause in the URL, it is chosen
+    /// to fit within that limit.
     #[arg(long, value_name = "SECONDS", value_parser = session_seconds)]
-    #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
+    #[arg(allow_negative_numbers = true, help_heading = "More lock options")]
     pub session_timeout: Option<Duration>,
-    /// A label shown to clients that ask who holds the lock, up to 256 bytes
-    #[arg(long, value_name = "TEXT", help_heading = "More about the lock")]
+    /// Describe this client in the output of `portalock holders`, in up to 256 bytes
+    #[arg(long, value_name = "TEXT", help_heading = "More lock options")]
     pub label: Option<String>,
-    /// Like --fence-env, with a token that is at least the server's time in microseconds
+    /// Like --fence-env, but tokens keep increasing even if Redis loses the fencing counter
     ///
-    /// Tokens then increase even if the server loses its counter.
-    #[arg(long, help_heading = "More about the lock")]
+    /// Each token is at least the server's current time in microseconds.
+    #[arg(long, help_heading = "More lock options")]
     pub fence_clock: bool,
-    /// Let the fencing counter expire this long after the latest token; all clients of the lock
-    /// need --fence-clock
+    /// Let the fencing counter's key expire this long after the last token was issued; all clients
+    /// of the lock must use --fence-clock
     #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "fence_clock")]
-    #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
+    #[arg(allow_negative_numbers = true, help_heading = "More lock options")]
     pub fence_expiry: Option<Duration>,
-    /// What happens to the command if the lock is lost
+    /// What to do with the command and the processes that it started if the lock is lost
     #[arg(long, value_enum, value_name = "WHAT", default_value_t = OnLost::Kill)]
-    #[arg(help_heading = "More about the command")]
+    #[arg(help_heading = "Process control")]
     pub on_lost: OnLost,
-    /// How long the command has to exit before it is killed, with --on-lost=kill or stop
+    /// The grace period: how long the command has to exit before it is killed, with --on-lost=kill
+    /// or stop
     ///
-    /// After the session timeout, SIGKILL comes up to a second earlier, so that the command has
-    /// ended before the next one starts. The default is 10 seconds, or with --reconnect what fits
-    /// into the URL's max_pause.
+    /// If the lock was lost because the session timeout expired, SIGKILL is sent up to a second
+    /// early, so that the command has exited before the next holder starts. Without --reconnect, a
+    /// closed connection frees the lock at once, so the next holder can start during the grace
+    /// period.
+    ///
+    /// The default is 10 seconds. With --reconnect and max_pause in the URL, it is chosen to fit
+    /// within that limit.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
-    #[arg(allow_negative_numbers = true, help_heading = "More about the command")]
+    #[arg(allow_negative_numbers = true, help_heading = "Process control")]
     pub grace: Option<Duration>,
-    /// Forward signals only to the command, and not to the processes that it has started
+    /// Forward signals only to the command, not to the processes that it started
     ///
-    /// This is for a command that stops its own workers. Processes that outlast it still get
-    /// SIGTERM. After a loss all of them get it at once, unless --on-lost=stop is used.
-    #[arg(long, help_heading = "More about the command")]
+    /// Use this for a command that shuts down its own workers. Processes that outlive the command
+    /// still get SIGTERM. If the lock is lost, all processes get SIGTERM at once, unless you use
+    /// --on-lost=stop.
+    #[arg(long, help_heading = "Process control")]
     pub signal_command_only: bool,
-    /// Hold the lock until every process that the command has started has exited too; needs Linux
+    /// Hold the lock until all processes started by the command have exited too (Linux only)
     ///
-    /// This is for a server that replaces itself, or puts itself into the background. Signals and
-    /// losses reach the processes that remain. The exit status is still that of the command.
-    #[arg(long, help_heading = "More about the command")]
+    /// Use this for a daemon that forks into the background or replaces itself with a new process.
+    /// Forwarded signals and --on-lost apply to the remaining processes. portalock still exits with
+    /// the status of the original command.
+    #[arg(long, help_heading = "Process control")]
     pub hold_for_job: bool,
-    /// Leave the password in the command's PORTALOCK_URL; it is removed otherwise
-    #[arg(long, help_heading = "More about the command")]
+    /// Keep the password in the PORTALOCK_URL passed to the command; by default it is removed
+    #[arg(long, help_heading = "Process control")]
     pub keep_url: bool,
-    /// Has no effect: the command never gets the lock's connection
-    #[arg(short = 'o', long, help_heading = "More about the command")]
+    /// Ignored, for compatibility with flock(1): the command never inherits the Redis connection
+    #[arg(short = 'o', long, help_heading = "Process control")]
     pub close: bool,
     #[arg(short = 'u', long, hide = true)]
     unlock: bool,
     #[arg(short = 'F', long, hide = true)]
     no_fork: bool,
-    /// The lock
+    /// The name of the lock
     pub name: String,
-    /// The command with its arguments; -- before it is optional
+    /// The command to run and its arguments, optionally preceded by --
     #[arg(value_name = "CMD", required_unless_present = "shell_command", trailing_var_arg = true)]
     #[arg(value_hint = ValueHint::CommandWithArguments)]
     pub program: Vec<OsString>,
@@ -391,11 +445,11 @@ impl Run {
 /// What happens to a command whose lock is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OnLost {
-    /// Send SIGTERM, then SIGKILL to any process left after --grace
+    /// Send SIGTERM to all processes, then SIGKILL to any that remain after --grace
     Kill,
-    /// Send only SIGTERM
+    /// Send SIGTERM to all processes, but never SIGKILL
     Term,
-    /// Let the command continue, and exit with its status
+    /// Let the command continue without the lock, and exit with its status
     Ignore,
     /// Like kill, but the other processes get SIGTERM only when the command has exited
     Stop,
@@ -411,16 +465,16 @@ impl OnLost {
 /// The arguments of `portalock holders`.
 #[derive(Debug, Args)]
 pub struct Holders {
-    /// The locks
+    /// The names of the locks
     #[arg(value_name = "NAME", required = true)]
     pub names: Vec<String>,
     /// Print one line of JSON, an array with an object for each lock
     #[arg(long)]
     pub json: bool,
-    /// Repeat this every second until interrupted
+    /// Refresh the output every second until interrupted
     #[arg(long)]
     pub watch: bool,
-    /// How long holders and waiters have to answer
+    /// How long to wait for holders and waiters to answer
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = positive_seconds)]
     pub timeout: Duration,
 }
@@ -428,7 +482,7 @@ pub struct Holders {
 /// The arguments of `portalock list`.
 #[derive(Debug, Args)]
 pub struct List {
-    /// The names to show: a Redis glob pattern, with *, ?, [a-z] and \
+    /// Show only locks whose names match this Redis glob pattern, which can use *, ?, [a-z] and \
     #[arg(default_value = "*")]
     pub pattern: String,
     /// Print one line of JSON, an array with an object for each lock
@@ -442,12 +496,12 @@ pub struct List {
 /// The arguments of `portalock leader`.
 #[derive(Debug, Args)]
 pub struct Leader {
-    /// The election's lock
+    /// The name of the election's lock
     pub name: String,
-    /// Print JSON, an object on one line
+    /// Print a JSON object on one line
     #[arg(long)]
     pub json: bool,
-    /// Print a line at each change until interrupted
+    /// Print a line whenever the leader changes, until interrupted
     #[arg(long)]
     pub watch: bool,
 }
@@ -455,9 +509,9 @@ pub struct Leader {
 /// The arguments of `portalock evict`.
 #[derive(Debug, Args)]
 pub struct Evict {
-    /// The lock
+    /// The name of the lock
     pub name: String,
-    /// How long holders have to confirm
+    /// How long to wait for holders to confirm the eviction
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = positive_seconds)]
     pub timeout: Duration,
 }
@@ -465,15 +519,15 @@ pub struct Evict {
 /// The arguments of `portalock wait`.
 #[derive(Debug, Args)]
 pub struct Wait {
-    /// The lock
+    /// The name of the lock
     pub name: String,
-    /// Check only once, whatever -w says
+    /// Check once instead of waiting; overrides -w
     #[arg(short, long, visible_alias = "nb")]
     pub nonblock: bool,
-    /// Wait at most this long, then exit with the conflict exit code; 0 is the same as -n
+    /// Give up after waiting this long, and exit with the status set by -E; 0 is the same as -n
     #[arg(short, long, visible_alias = "timeout", value_name = "SECONDS", value_parser = seconds)]
     pub wait: Option<Duration>,
-    /// The exit status if -n or -w ends the wait, 0 to 255
+    /// Exit with this status (0 to 255) when giving up because of -n or -w
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1)]
     pub conflict_exit_code: u8,
 }
@@ -488,18 +542,19 @@ impl Wait {
 /// The arguments of `portalock reap`.
 #[derive(Debug, Args)]
 pub struct Reap {
-    /// The lock
+    /// The name of the lock
     #[arg(required_unless_present = "all", conflicts_with_all = ["all", "watch"])]
     pub name: Option<String>,
-    /// Check all locks under the prefix, and print each connection that is ended
+    /// Check all locks (under the prefix, if one is set), and print each connection that is closed
     ///
-    /// A client that no waiter is seen to wait for has at least 60 seconds to answer.
+    /// If an unresponsive client does not appear to be blocking any waiter, it gets at least 60
+    /// seconds to answer.
     #[arg(long)]
     pub all: bool,
-    /// With --all: repeat the check until interrupted, also through restarts and failovers
+    /// With --all: keep checking until interrupted, even across Redis restarts and failovers
     #[arg(long, requires = "all")]
     pub watch: bool,
-    /// How long holders and waiters have to answer; with --all the default is 5
+    /// How long to wait for holders and waiters to answer; with --all the default is 5
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = positive_seconds)]
     #[arg(default_value_if("all", "true", "5"))]
     pub timeout: Duration,
@@ -512,12 +567,12 @@ pub struct Doctor {
     #[arg(value_name = "URL", value_hint = ValueHint::Url)]
     #[arg(conflicts_with_all = ["url", "url_file"])]
     pub server: Option<String>,
-    /// Also check this lock: whether its clients answer, and whether the user may use its channels
-    /// and keys
+    /// Also check this lock: whether its clients answer, and whether your Redis user may use its
+    /// channels and keys
     #[arg(short, long, value_name = "NAME")]
     pub lock: Option<String>,
-    /// Also check what the options reconnect and fencing_clock need, and how long the next acquire
-    /// would wait
+    /// Also check the requirements of the reconnect and fencing_clock options, and show how long
+    /// the recovery pause would delay the next acquisition
     #[arg(long)]
     pub reconnect: bool,
     /// With --reconnect: check that this session timeout outlasts a failover
@@ -526,12 +581,11 @@ pub struct Doctor {
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,
-    /// Take a lock that no other client uses, about twenty times, and show this process's
-    /// statistics
+    /// Acquire an unused lock about twenty times, and show the resulting metrics
     #[arg(long)]
     pub stats: bool,
-    /// How long the whole check may take. By default it goes on until the server is silent for 5
-    /// seconds
+    /// Limit the total time for all checks. By default, portalock gives up only if the server is
+    /// unresponsive for 5 seconds
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds)]
     pub timeout: Option<Duration>,
 }

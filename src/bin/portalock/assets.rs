@@ -82,7 +82,7 @@ fn with_aliases(option: Arg) -> Arg {
         return option;
     }
     let text = option.get_long_help().or(option.get_help()).cloned().unwrap_or_default();
-    option.long_help(format!("{text}\n\nThe same: {}", names.join(", ")))
+    option.long_help(format!("{text}\n\nAliases: {}", names.join(", ")))
 }
 
 /// The synopsis: all options with their values, then the other arguments.

@@ -29,12 +29,15 @@ pub struct Page {
 
 /// Exit statuses of every subcommand.
 const COMMON: &[(u8, &str)] = &[
-    (exit::USAGE, "the command line or the server's URL is wrong"),
+    (exit::USAGE, "the command line or the server's URL is invalid"),
     (exit::NO_INPUT, "the file given to --url-file cannot be read"),
-    (exit::UNAVAILABLE, "the server cannot be used, or this process can open no more files"),
-    (exit::SOFTWARE, "an error in portalock itself"),
-    (exit::NO_OUTPUT, "standard output cannot be written to"),
-    (exit::NO_PERMISSION, "the server refuses the user, the password, or a command"),
+    (
+        exit::UNAVAILABLE,
+        "the Redis server is unreachable or unusable, or this process has too many open files",
+    ),
+    (exit::SOFTWARE, "an internal error occurred in portalock"),
+    (exit::NO_OUTPUT, "writing to standard output failed"),
+    (exit::NO_PERMISSION, "Redis rejected the login, or the Redis user lacks a permission"),
 ];
 
 const URL: (&str, &str) = (
@@ -47,13 +50,14 @@ pub const LOG_VARIABLE: &str = "PORTALOCK_LOG";
 
 const LOG: (&str, &str) = (
     LOG_VARIABLE,
-    "the library's log level on standard error: off, error, warn, info or debug; by default it only warns of an \
-     unsafe setup",
+    "how much to log to standard error: off, error, warn, info or debug; by default, only warnings \
+     about an unsafe setup are logged",
 );
 
 const TRACE: (&str, &str) = (
     "PORTALOCK_TRACE",
-    "a pattern of lock names, such as 'jobs*'; at the level debug, the log then has each step of these locks",
+    "a pattern of lock names, such as 'jobs*'; with PORTALOCK_LOG=debug, every protocol step of \
+     the matching locks is logged",
 );
 
 /// The page of the whole command.
@@ -62,56 +66,64 @@ pub const ALL: Page = Page {
     environment: &[URL, LOG],
     examples: &[
         ("portalock run report -- ./report.sh", "run the report on one host at a time"),
-        ("portalock holders report", "show who holds the lock and who waits for it"),
+        ("portalock holders report", "show who holds the lock and who is waiting for it"),
+        ("portalock doctor", "check the configuration of the Redis server"),
+        ("portalock help run", "show all options of portalock run, with more examples"),
     ],
 };
 
 pub const RUN: Page = Page {
     exits: &[
-        (exit::OK, "the command succeeded; its other exit statuses are passed on too"),
+        (exit::OK, "the command succeeded; if it fails, portalock exits with the command's status"),
         (
             exit::CONFLICT,
-            "another client holds the lock, and -n or -w ended the wait; -E sets another status",
+            "the lock was taken, and portalock gave up because of -n or -w; use -E to choose \
+             another status",
         ),
         (exit::DATA, "with --fence-env: the fencing counter is not a number, or has overflowed"),
         (
             exit::LOST,
-            "the lock was lost while the command ran, or the server has not confirmed the release",
+            "the lock was lost while the command ran, or the server did not confirm the release",
         ),
-        (exit::NOT_EXECUTABLE, "the command cannot be run"),
-        (exit::NOT_FOUND, "the command does not exist"),
-        (exit::SIGNALLED, "+ n: signal n ended the command, or the wait"),
+        (exit::NOT_EXECUTABLE, "the command could not be executed"),
+        (exit::NOT_FOUND, "the command was not found"),
+        (exit::SIGNALLED, "+ n: signal n killed the command, or interrupted the wait for the lock"),
     ],
     environment: &[
         (
             "PORTALOCK_URL",
-            "the server's URL, if neither --url nor --url-file is used; the default is redis://127.0.0.1:6379. \
-          The command gets the URL without its password, or with it if --keep-url is used",
+            "the server's URL, if neither --url nor --url-file is used; the default is \
+             redis://127.0.0.1:6379. Also set for the command, without the password unless you use \
+             --keep-url",
         ),
         (
             "PORTALOCK_RUN_URL",
-            "set for the command if portalock has changed more of PORTALOCK_URL than the password: that URL, without a password",
+            "set for the command: the URL in use, without its password, if it differs from the \
+             inherited PORTALOCK_URL in more than the password",
         ),
         ("PORTALOCK_NAME", "set for the command: the name of the lock"),
         (
             "PORTALOCK_NAMES",
-            "set for the command: a JSON array with the names of the outer runs and of this one, up to 128 KiB",
+            "set for the command: a JSON array of the lock names of this and any enclosing \
+             portalock run, up to 128 KiB",
         ),
         (
             "PORTALOCK_FENCING_TOKEN",
-            "set for the command with --fence-env: the fencing token; otherwise removed",
+            "set for the command with --fence-env: the fencing token; otherwise unset",
         ),
         (
             "PORTALOCK_SLOT",
-            "set for the command with --permits: its slot, from 0; otherwise removed",
+            "set for the command with --permits: its slot number, counted from 0; otherwise unset",
         ),
         (
             "PORTALOCK_SLOTS",
-            "set for the command with --permits: all slots of --take, such as 0,3; otherwise removed",
+            "set for the command with --permits: all its slot numbers, such as 0,3 with --take 2; \
+             otherwise unset",
         ),
         (
             "NOTIFY_SOCKET",
-            "set by systemd: portalock shows its status there, and passes on what the command sends",
+            "set by systemd: portalock reports its status to this socket, and forwards the \
+             command's notifications",
         ),
         ("SHELL", "the shell for -c; the default is /bin/sh"),
         LOG,
@@ -120,23 +132,32 @@ pub const RUN: Page = Page {
     examples: &[
         (
             "portalock run -n report -- ./report.sh",
-            "run the report, unless it already runs on some host",
+            "run the report, unless it is already running on any host",
         ),
         (
             "portalock run --once-per 20h backup -- ./backup.sh",
-            "from cron on every host: make one backup a night",
+            "in a nightly cron job on every host: make only one backup each night",
         ),
         (
             "portalock run -w 2.5 -E 75 db -c 'pg_dump shop >shop.sql'",
-            "wait at most 2.5 s for the lock, then exit with status 75",
+            "exit with status 75 if the lock is not acquired within 2.5 s",
         ),
         (
             "portalock run --permits 4 gpu -- ./train.sh",
-            "run at most four at a time, each with a slot",
+            "run at most four of these commands at a time",
         ),
-        ("portalock run --permits 8 --take 2 gpu -- ./train.sh", "run with two of eight slots"),
-        ("portalock run --with audit ledger -- ./close.sh", "hold two locks, both or none"),
-        ("portalock run -s cache -- ./read.sh", "read together with other readers"),
+        (
+            "portalock run --permits 8 --take 2 gpu -- ./train.sh",
+            "use two of the semaphore's eight permits",
+        ),
+        (
+            "portalock run --with audit ledger -- ./close.sh",
+            "hold both the ledger lock and the audit lock",
+        ),
+        (
+            "portalock run -s cache -- ./read.sh",
+            "run alongside other readers, but not alongside a writer",
+        ),
         (
             "portalock run --fence-env store -- ./write.sh",
             "pass a fencing token, so that the store can refuse a late writer",
@@ -150,14 +171,14 @@ pub const RUN: Page = Page {
 
 pub const HOLDERS: Page = Page {
     exits: &[
-        (exit::OK, "every lock is free, or only paused"),
-        (exit::CONFLICT, "a lock is held or waited for"),
-        (exit::UNCLEAR, "unclear: some clients of the lock do not answer"),
+        (exit::OK, "no lock has a holder or waiter, although a recovery pause may be in effect"),
+        (exit::CONFLICT, "at least one lock has a holder or waiter"),
+        (exit::UNCLEAR, "the state is unclear, because some clients of the lock are unresponsive"),
     ],
     environment: &[URL, LOG],
     examples: &[
         ("portalock holders report db", "show the holders and waiters of two locks"),
-        ("portalock holders --watch db", "show them again every second"),
+        ("portalock holders --watch db", "refresh the output every second"),
         (
             "portalock holders --json db | jq '.[0].members[].host'",
             "print the hosts of the holders and waiters",
@@ -166,7 +187,7 @@ pub const HOLDERS: Page = Page {
 };
 
 pub const LIST: Page = Page {
-    exits: &[(exit::OK, "the list is complete")],
+    exits: &[(exit::OK, "the locks were listed, or none is in use")],
     environment: &[URL, LOG],
     examples: &[
         ("portalock list 'reports:*'", "show the locks whose names begin with reports:"),
@@ -177,24 +198,33 @@ pub const LIST: Page = Page {
 pub const LEADER: Page = Page {
     exits: &[
         (exit::OK, "there is a leader"),
-        (exit::CONFLICT, "nobody leads"),
-        (exit::UNCLEAR, "a client does not answer, and may be the leader"),
+        (exit::CONFLICT, "there is no leader"),
+        (exit::UNCLEAR, "an unresponsive client may be the leader"),
     ],
     environment: &[URL, LOG],
     examples: &[
-        ("portalock leader scheduler", "show who leads"),
-        ("portalock leader --watch --json scheduler", "print a line of JSON at each change"),
+        ("portalock leader scheduler", "show the current leader"),
+        (
+            "portalock leader --watch --json scheduler",
+            "print a line of JSON whenever the leader changes",
+        ),
     ],
 };
 
 pub const EVICT: Page = Page {
     exits: &[
-        (exit::OK, "all holds from before the call have ended, and no stored pause remains"),
-        (exit::CONFLICT, "nobody holds the lock, and no pause is stored"),
-        (exit::UNCLEAR, "a holder has not confirmed its eviction, or a silent subscriber remains"),
+        (
+            exit::OK,
+            "all previous holders have lost the lock, and no extended recovery pause remains",
+        ),
+        (exit::CONFLICT, "there was no holder to evict, and no extended recovery pause to end"),
+        (
+            exit::UNCLEAR,
+            "a holder did not confirm its eviction, or an unresponsive subscriber remains",
+        ),
     ],
     environment: &[URL, LOG],
-    examples: &[("portalock evict report", "take the lock from a job that hangs")],
+    examples: &[("portalock evict report", "take the lock away from a hung job")],
 };
 
 pub const WAIT: Page = Page {
@@ -202,9 +232,10 @@ pub const WAIT: Page = Page {
         (exit::OK, "the lock was free"),
         (
             exit::CONFLICT,
-            "the lock was not free when -n or -w ended the wait; -E sets another status",
+            "the lock was not free, and portalock gave up because of -n or -w; use -E to choose \
+             another status",
         ),
-        (exit::UNCLEAR, "unclear: some clients of the lock do not answer"),
+        (exit::UNCLEAR, "the state is unclear, because some clients of the lock are unresponsive"),
     ],
     environment: &[URL, LOG],
     examples: &[(
@@ -218,31 +249,38 @@ pub const REAP: Page = Page {
         (exit::OK, "all remaining holders and waiters have answered"),
         (
             exit::UNCLEAR,
-            "portalock's own messages do not come back; or, without --all, another program subscribes to the lock's name, or a silent client's session timeout plus grace is above a minute",
+            "portalock cannot tell who is unresponsive, because it does not receive its own pings. \
+             Without --all, this status can also mean that another program subscribes to the \
+             lock's channel, or that an unresponsive client's session timeout plus grace period \
+             exceeds a minute",
         ),
     ],
     environment: &[URL, LOG],
     examples: &[
         ("portalock reap report", "free a lock held by a stalled process"),
-        ("portalock reap --all --watch", "do that for all locks, until interrupted"),
+        (
+            "portalock reap --all --watch",
+            "keep disconnecting unresponsive clients of all locks, until interrupted",
+        ),
     ],
 };
 
 pub const DOCTOR: Page = Page {
     exits: &[
-        (exit::OK, "no problem"),
+        (exit::OK, "no problems were found"),
         (
             exit::CONFLICT,
-            "locks work, but are at risk under load or when something else fails; or a client of --lock does not answer",
+            "locks work, but are at risk under load or during a failure; or a client of the lock \
+             given to --lock is unresponsive",
         ),
-        (exit::UNCLEAR, "no problem is known, but the doctor could not check everything"),
+        (exit::UNCLEAR, "no problems were found, but some checks could not be completed"),
         (exit::DANGER, "locks do not work, or are not safe"),
     ],
     environment: &[URL, LOG],
     examples: &[
         (
             "portalock doctor --stats",
-            "check the server, and show statistics of about twenty acquires",
+            "check the server, and show metrics for about twenty test acquisitions",
         ),
         (
             "portalock doctor --url-file /etc/portalock.url --lock report",
