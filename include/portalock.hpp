@@ -233,7 +233,7 @@ public:
         case errc::not_redis: return "this is not a Redis server";
         case errc::server: return "the server answered with an error";
         case errc::disconnected: return "the connection ended";
-        case errc::forked: return "the parent process made this before the fork";
+        case errc::forked: return "this object was created by the parent process, before the fork";
         case errc::unsupported: return "not supported";
         case errc::internal: return "a bug in the library";
         case errc::unclear: return "a client of the lock does not answer";
@@ -1487,10 +1487,11 @@ private:
             return outcome::saying(status, held_by_caller);
         const bool others_read = wants_to_join(mine) && pl_hold_is_held(handle(), hold_);
         if (others_read && has_limit() && steady::now() - since_ >= blindly_joinable)
-            return outcome::saying(status, "the lock is in use: other threads read, and have used a part of "
-                                           "hold_at_most; give each reader a lock object of its own");
+            return outcome::saying(status, "the lock is in use: other threads hold the read lock, and have used up "
+                                           "part of hold_at_most; give each reader a lock object of its own");
         if (others_read)
-            return outcome::saying(status, "the lock is in use: other threads read, and a writer seems to wait");
+            return outcome::saying(status, "the lock is in use: other threads hold the read lock, and a writer seems "
+                                           "to be waiting");
         if (is_counted(hold_))
             return outcome::saying(status, "the lock is in use: another thread of this process holds it");
         return outcome::saying(status, "the lock is in use: another thread of this process comes first; if this "

@@ -40,10 +40,10 @@ fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
             )
         };
         let waiter = run(server.port(), kind.trim_start_matches("--shared "));
-        waiter.await_err("pauses");
+        waiter.await_err("recovery pause");
         assert!(wait_until(LONG, || server.members("job") == 1));
         let mut single = run(far.port(), &format!("-n -E 0 {kind}"));
-        single.await_err("pauses");
+        single.await_err("recovery pause");
         assert!(!wait_until(Duration::from_millis(1_500), || single.is_over()), "{kind}");
     }
 }

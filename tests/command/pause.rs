@@ -67,8 +67,8 @@ fn the_status_line_counts_a_pause_down() {
     let words = format!("--url {url} run --reconnect --session-timeout=36 --grace=5 job true");
     let mut terminal = on_terminal(&server, 120, &Vec::from_iter(words.split(' ')));
     terminal.await_shown(REASON);
-    terminal.await_shown("\"job\", the server pauses 4");
-    terminal.await_shown("\"job\", the server pauses 3");
+    terminal.await_shown("\"job\", the recovery pause ends in 4");
+    terminal.await_shown("\"job\", the recovery pause ends in 3");
 }
 
 #[test]

@@ -143,7 +143,9 @@ fn a_run_that_does_not_get_past_a_stopped_holder_says_so() {
     let patient = limited().args(&["run", "x", "true"]).start();
     let allowed = portalock(&server).args(&["run", "-w", "1.5", "x", "true"]).start();
     for run in [&single, &patient] {
-        run.await_err("do not answer, and the server refuses what the rule +client|list allows");
+        run.await_err(
+            "do not answer, and the server refuses a command that needs the ACL rule +client|list",
+        );
     }
     allowed.await_err("\"x\" may be stuck: some clients of the lock do not answer\n");
     // In the line a run meets no holder.

@@ -172,7 +172,7 @@ fn an_acquire_that_a_period_refuses_names_it_and_its_end() {
     held(own.lock("report", daily).unwrap()).release_wait(LONG).unwrap();
     for wait in [Wait::Once, Wait::For(ms(300))] {
         let error = lock(&own, "report").acquire(wait).unwrap_err();
-        assert!(error.message().contains("a period that ends in 19h 59m"), "{error}");
+        assert!(error.message().contains("a hold period that ends in 19h 59m"), "{error}");
     }
 }
 

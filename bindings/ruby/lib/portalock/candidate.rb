@@ -22,8 +22,7 @@ module Portalock
       hold(timeout, &block)
       raise @error if @error && !@lost
 
-      Log.write(:warn, "the campaign's block raised an error after leadership was lost: #{@error.class}: " \
-                       "#{@error.message}", @error.class) if foreign_error?
+      Log.write(:warn, "a deposed leader has raised #{@error.class}: #{@error.message}", @error.class) if foreign_error?
       @lock.note_lost_term if @lost
       @lost
     end

@@ -32,5 +32,5 @@ pub const MESSAGES: &str = r"
 | `PL_DENIED` | permissions to access | a channel or a key; the other words depend on the version |
 | `PL_DENIED` | does not let this user list connections | `pl_reap_silent` without `CLIENT LIST` |
 | `PL_LOST` | the lock was lost: the server says: NOPERM | a health check, or the answer to a ping |
-| `PL_TIMEOUT` | some clients of the lock do not answer, and the server refuses what the rule | reaping, or the exact count. The rule and the server's words follow |
+| `PL_TIMEOUT` | some clients of the lock do not answer, and the server refuses a command that needs the ACL rule | reaping, or the exact count. The rule and the server's words follow |
 ";

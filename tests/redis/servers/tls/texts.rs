@@ -76,8 +76,8 @@ fn texts_are_checked_as_files_are_and_are_never_shown() {
     for (ca, certificate, key, cause) in [
         (&key, &certificate, &key, "in tls_ca_pem cannot be used: it has none"),
         (&String::new(), &certificate, &key, "in tls_ca_pem cannot be used: it has none"),
-        (&ca, &key, &certificate, "the certificate in the first text"),
-        (&ca, &certificate, &certificate, "the private key in the second text"),
+        (&ca, &key, &certificate, "the certificate in the first string"),
+        (&ca, &certificate, &certificate, "the private key in the second string"),
         (&ca, &other, &key, "do not match"),
         (&ca, &certificate, &cut_off, "its end is missing"),
         (&ca, &certificate, &protected, "passphrase"),

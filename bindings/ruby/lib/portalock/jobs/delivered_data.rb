@@ -17,7 +17,7 @@ module Portalock
     # The keys by which the guess knows a tenant. Never add a word: a job with that key would stop renewing its other
     # values, such as a token. A program with another key sets +portalock_keep_data+.
     TENANT = /(\A|_)(tenant|shard|account|customer|organization)(_id|_name)?\z/i
-    CHANGED = "portalock_limit in %s: serializing a postponed job again changes %s. If the job needs the delivered " \
+    CHANGED = "portalock_limit in %s: serializing a postponed job anew changes %s. If the job needs the delivered " \
               "data, such as its tenant, set self.portalock_keep_data = true in the class. If it needs the change, " \
               "set it to false. With true, the queue stores in clear text whatever an adapter or wrapper has " \
               "decrypted, so such a class needs false"
