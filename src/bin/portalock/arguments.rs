@@ -105,11 +105,11 @@ pub enum Command {
     ///
     /// Use this to find out why you cannot get a lock. It lists the holders of each lock and then
     /// the waiters in queue order, without joining the queue itself. Each client reports its own
-    /// details, so the times come from that client's clock. Waiters in programs that use the
-    /// shared_connection option can be missing from the list.
+    /// details, so the times come from that client's clock. Waiters that share a connection, as
+    /// those of a semaphore or with the shared_connection option do, can be missing from the list.
     ///
-    /// A client shown as "silent" is connected but unresponsive. A holder shown as "away" is
-    /// disconnected, but keeps its lock because it uses --reconnect.
+    /// "no answer from" marks a client that is connected but unresponsive. A holder shown as "away"
+    /// is disconnected or stalled, but keeps its lock because it uses --reconnect.
     ///
     /// After a restart or failover, clients that use --reconnect wait so that earlier holders can
     /// reconnect. This recovery pause is shown too, once a client has tried to acquire the lock.
@@ -118,9 +118,9 @@ pub enum Command {
     /// Show all locks that are in use
     ///
     /// Lists each lock with its holder, how long it has been held, and the number of waiters. In a
-    /// cluster, the list covers all masters. It also includes locks that cannot be acquired yet
-    /// because of the recovery pause after a restart or failover. Listing sends nothing to the
-    /// pub/sub channels of other applications.
+    /// cluster, the list covers all masters. Without --json, it also includes locks that cannot be
+    /// acquired yet because of the recovery pause after a restart or failover. Listing sends
+    /// nothing to the pub/sub channels of other applications.
     #[command(after_long_help = pages::LIST.text())]
     List(List),
     /// Show the current leader of an election
@@ -244,11 +244,11 @@ pub struct Run {
     pub hold_at_most: Option<Duration>,
     /// Keep the lock through a dropped connection, a Redis restart or a failover
     ///
-    /// The lock survives if portalock reaches a master again within the session timeout. In return,
-    /// if this host dies, the next holder has to wait for the session timeout plus the grace
-    /// period. Clients also wait at least that long after a server start or a failover, so that
-    /// earlier holders can reconnect. portalock tells you when it is waiting for this recovery
-    /// pause.
+    /// The lock survives if portalock reaches a master again within the session timeout. The
+    /// trade-off is that if portalock is killed, the lock stays taken for at least the session
+    /// timeout plus the grace period. Clients also wait that long after a server start or a
+    /// failover, so that earlier holders can reconnect. portalock tells you when it is waiting for
+    /// this recovery pause.
     ///
     /// Use this option on all clients of the lock, with the same session timeout and grace period.
     #[arg(long)]
