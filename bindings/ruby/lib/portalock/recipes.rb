@@ -67,8 +67,8 @@ module Portalock
 
     # Takes part in the election that the lock with this name stands for, and yields each term in which this caller
     # leads. After a lost term it campaigns again, even if the block has raised a StandardError. If the block ends
-    # during the term, the caller resigns, and the method returns or raises the block's error. +break+ and interrupts
-    # end the campaign too.
+    # during the term, the caller resigns, and the method returns or raises the block's error. Interrupts end the
+    # campaign too, and so does +break+ unless the term is already lost.
     #
     # @param timeout [Numeric, nil] the longest wait for each term, in seconds
     # @yieldparam term [Term]
