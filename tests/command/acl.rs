@@ -26,6 +26,8 @@ fn arguments(line: &str) -> Option<Vec<String>> {
     let mut words: Vec<String> = (command.split_whitespace())
         .take_while(|word| !["--", "-c", "#"].contains(word))
         .filter(|word| !word.starts_with("--url") && !word.contains('/'))
+        // With `--watch`, the query would repeat forever.
+        .filter(|word| *word != "--watch")
         .map(|word| word.replace('\'', ""))
         .collect();
     if words[0] == "run" {
