@@ -3,7 +3,7 @@
 # bindings. A failure means that a program written for such a release may no longer work.
 
 # What is taken from the release. The tests in Rust compile the others, and start their servers.
-RELEASED_PATHS=(tests/{c,cpp,programs,support} tests/{cluster,sentinel}/c.rs examples bindings/ruby/test 'bindings/go/*_test.go')
+RELEASED_PATHS=(tests/{c,cpp,judge,programs,support} tests/{cluster,sentinel}/c.rs examples bindings/ruby/test 'bindings/go/*_test.go')
 
 # leave_out FILE TEST [delete]: switches a test off. Fails if there is no such test, so that the list cannot go stale.
 # `delete` is for a Go test that does not compile. Other Go tests are renamed, so that their imports stay in use.
