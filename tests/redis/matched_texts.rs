@@ -85,3 +85,19 @@ fn the_error_of_a_lost_hold_has_a_fixed_prefix_and_the_reported_message() {
         }
     }
 }
+
+/// The manuals of 0.10.0 and 0.11.0 quote these words, and nothing else tells a program that this
+/// `Server` error comes from the recovery pause.
+#[test]
+fn the_error_of_the_recovery_pause_begins_as_released_manuals_quote_it() {
+    let server = Server::start();
+    let mut options = LockOptions::new();
+    options.reconnect(true).session_timeout(LONG).unwrap();
+    let lock = client(&server.url()).lock("jobs", options).unwrap();
+    // On a busy machine, the timeout can expire before the server has answered.
+    let error = (0..100)
+        .map(|_| failure(lock.acquire(wait(200))))
+        .find(|error| error.status() == Status::Server)
+        .unwrap();
+    assert!(error.message().starts_with("the server has just started or become master"), "{error}");
+}

@@ -38,9 +38,9 @@ pub(super) fn unconfirmed_release_error() -> Error {
 /// The error of an acquire in the pause of a new master.
 pub fn pause_error(left: Duration, may_be_fixed: bool) -> Error {
     let text = format!(
-        "the server is in its recovery pause, and waits another {} ms for holders to reconnect; \
-         it has just started or become master, or this is the first use of reconnect since it did \
-         (FLUSHDB has that effect too){}",
+        "the server has just started or become master, or this is the first use of reconnect since \
+         it did, so it waits another {} ms for holders to reconnect (this recovery pause also \
+         follows FLUSHDB){}",
         left.as_millis(),
         pause_hint(may_be_fixed)
     );
