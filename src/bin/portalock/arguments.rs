@@ -245,10 +245,11 @@ pub struct Run {
     /// Keep the lock through a dropped connection, a Redis restart or a failover
     ///
     /// The lock survives if portalock reaches a master again within the session timeout. The
-    /// trade-off is that if portalock is killed, the lock stays taken for at least the session
-    /// timeout plus the grace period. Clients also wait that long after a server start or a
-    /// failover, so that earlier holders can reconnect. portalock tells you when it is waiting for
-    /// this recovery pause.
+    /// trade-off is that if portalock and its job-guard process are both killed, for example
+    /// together with their container, the lock stays taken for about the session timeout plus the
+    /// grace period. Clients also wait at least that long after a server start or a failover, so
+    /// that earlier holders can reconnect. portalock tells you when it is waiting for this recovery
+    /// pause.
     ///
     /// Use this option on all clients of the lock, with the same session timeout and grace period.
     #[arg(long)]
