@@ -48,8 +48,8 @@ pub struct Server {
     pub url: Option<String>,
     /// Read the server's URL from the first line of this file (- for standard input)
     ///
-    /// If the user name or password in the file changes, portalock logs in again without losing its
-    /// lock. Other changes take effect only when you restart portalock.
+    /// If you change the user name or password in the URL file, portalock logs in again without
+    /// losing its lock. Changes to the rest of the URL take effect only when you restart portalock.
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(conflicts_with = "url")]
     pub url_file: Option<PathBuf>,
