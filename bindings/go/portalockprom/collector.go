@@ -16,16 +16,17 @@ type number struct {
 	of         func(portalock.Stats) uint64
 }
 
+// The help texts must not change: a registry rejects a program's own series of the same name if its help text differs.
 var numbers = []number{
 	{"hand_overs_total", "Waiters that got the lock because another client had left.", prometheus.CounterValue,
 		func(s portalock.Stats) uint64 { return s.HandOvers }},
 	{"losses_total", "Held locks that were lost.", prometheus.CounterValue,
 		func(s portalock.Stats) uint64 { return s.Losses }},
-	{"returns_total", "Held locks that were kept by reconnecting.", prometheus.CounterValue,
+	{"returns_total", "Holds that continued over a new connection.", prometheus.CounterValue,
 		func(s portalock.Stats) uint64 { return s.Returns }},
-	{"reaps_total", "Unresponsive holders and waiters that this client disconnected.", prometheus.CounterValue,
+	{"reaps_total", "Silent holders and waiters that this client disconnected.", prometheus.CounterValue,
 		func(s portalock.Stats) uint64 { return s.Reaps }},
-	{"health_checks_total", "Heartbeats that were sent.", prometheus.CounterValue,
+	{"health_checks_total", "Health checks that were sent.", prometheus.CounterValue,
 		func(s portalock.Stats) uint64 { return s.HealthChecks }},
 	{"connections_total", "Connections that were made.", prometheus.CounterValue,
 		func(s portalock.Stats) uint64 { return s.Connections }},

@@ -72,3 +72,29 @@ func TestARegistryGetsTheNumbersOfEachOpenClient(t *testing.T) {
 		t.Error(left)
 	}
 }
+
+func TestAProgramCanAddSeriesWithTheReleasedHelpTexts(t *testing.T) {
+	client, err := portalock.NewClient("memory://help")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(NewCollector(client, prometheus.Labels{"client": "a"}))
+	for name, help := range map[string]string{
+		"hand_overs_total":    "Waiters that got the lock because another client had left.",
+		"losses_total":        "Held locks that were lost.",
+		"returns_total":       "Holds that continued over a new connection.",
+		"reaps_total":         "Silent holders and waiters that this client disconnected.",
+		"health_checks_total": "Health checks that were sent.",
+		"connections_total":   "Connections that were made.",
+		"held":                "Locks that are held now.",
+		"waiting":             "Acquires that are running now.",
+		"stalled":             "Running acquires that cannot use the server.",
+	} {
+		options := prometheus.GaugeOpts{Name: "portalock_" + name, Help: help, ConstLabels: prometheus.Labels{"client": "b"}}
+		if err := registry.Register(prometheus.NewGauge(options)); err != nil {
+			t.Error(err)
+		}
+	}
+}
