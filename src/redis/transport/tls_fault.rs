@@ -70,9 +70,10 @@ fn difference(what: &PeerIncompatible) -> &'static str {
 fn flaw(fault: &CertificateError) -> String {
     use CertificateError::*;
     let words = match fault {
-        // `BadSignature`: an authority has the name of a trusted one, but another key.
+        // `BadSignature`: an authority has the name of a trusted one, but another key. The issuer
+        // is also unknown if it is listed, but does not count as a CA.
         UnknownIssuer | BadSignature => {
-            "is not signed by a trusted CA; give the certificate of its CA as tls_ca_file"
+            "is not signed by a trusted CA; give the certificate of its CA as tls_ca_file, or the server's own certificate if the signer is not marked as a CA (CA:TRUE)"
         }
         Expired | ExpiredContext { .. } => "has expired",
         NotValidYet | NotValidYetContext { .. } => "is not valid yet",

@@ -501,6 +501,12 @@ fn a_listed_certificate_without_basic_constraints_vouches_for_others_only_if_it_
         let client = secure.client(|options| _ = options.tls_ca_file(authority.file("listed.pem")));
         let outcome = client.ping(LONG).map(drop).map_err(|error| error.status());
         assert_eq!(outcome, if vouches { Ok(()) } else { Err(Status::Tls) }, "{options}");
+        if !vouches {
+            let text = refusal(&client);
+            assert!(text.contains("the server's own certificate if the signer is not"), "{text}");
+            let pinning = secure.client(|options| _ = options.tls_ca_file(&shown.0));
+            pinning.ping(LONG).unwrap();
+        }
     }
 }
 
