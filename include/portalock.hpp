@@ -1185,8 +1185,6 @@ public:
         if (!owed.empty() && is_late(owed, only, locker))
             return outcome::overtaken();
         const pl_hold hold = only.value_or(is_counted(hold_) ? hold_ : pl_lock_latest_hold(handle()));
-        if (is_counted(hold))
-            note_who_releases(locker);
         if (is_counted(hold) && has_other_readers()) {
             guard.unlock();
             outcome held = how == leaving::nowait ? believed_held(hold) : still_held(hold, how, confirm_ms);
@@ -1231,6 +1229,14 @@ public:
         return own && (owed_.has(*own) || guarded_.has(*own)) && !is_counted(*own);
     }
 
+    void set_nested_read_timeout(std::chrono::milliseconds span) noexcept
+    {
+        if (is_opaque())
+            return;
+        const std::lock_guard<std::mutex> guard(mutex_);
+        nested_read_timeout_ = span;
+    }
+
     /// Cancels every acquire that is running.
     void cancel() noexcept
     {
@@ -1262,7 +1268,6 @@ public:
         const bool has_lost_turn = !owed_.empty() && is_late(owed_, own, this_thread_mark());
         if (has_lost_turn && is_counted(hold_))
             return;
-        note_who_releases(this_thread_mark());
         if (has_other_readers())
             return remove_reader(this_thread_mark());
         pl_lock_abandon(handle());
@@ -1335,23 +1340,11 @@ private:
             (mine.is_guarded ? guarded_ : owed_).add(hold_);
     }
 
-    /// Returns whether the calling thread releases a hold that it has acquired itself.
-    bool is_own_release(thread_mark locker) const noexcept
-    {
-        return locker == this_thread_mark() && lockers_.count(locker) != 0;
-    }
-
-    void note_who_releases(thread_mark locker) noexcept
-    {
-        if (phase_ == phase::shared && !is_own_release(locker))
-            has_dispatcher_ = true;
-    }
-
     void remove_reader(thread_mark locker) noexcept
     {
         readers_--;
         const auto listed = lockers_.find(locker);
-        if (!is_own_release(locker))
+        if (listed == lockers_.end() || locker != this_thread_mark())
             is_handed_on_ = true;
         else if (--listed->second == 0)
             lockers_.erase(listed);
@@ -1367,12 +1360,12 @@ private:
         return !is_handed_on_ || (!has_limit() && lockers_.find(this_thread_mark())->second < deepest_read);
     }
 
-    /// Returns whether this reader seems to wait for its own outer read, which is lost. It cannot join a lost grant,
-    /// and the next grant comes only after the outer read has ended. `hold_at_most` ends such a wait by itself.
-    bool is_nested_in_lost_read(const want &mine) noexcept
+    /// Returns whether this reader has waited too long for what seems to be its own lost read. It cannot join a lost
+    /// grant, and the next grant comes only after that read has ended. `hold_at_most` ends such a wait by itself.
+    bool is_stuck_in_lost_read(const want &mine, steady::time_point begun) noexcept
     {
-        return wants_to_join(mine) && is_held_by_caller() && !has_dispatcher_ && !has_limit() &&
-               believed_held(hold_).is(errc::lost);
+        return nested_read_timeout_ && steady::now() - begun >= *nested_read_timeout_ && wants_to_join(mine) &&
+               is_held_by_caller() && !has_limit() && believed_held(hold_).is(errc::lost);
     }
 
     bool is_held_by_caller() const noexcept { return is_counted(hold_) && lockers_.count(this_thread_mark()) != 0; }
@@ -1417,9 +1410,6 @@ private:
     static constexpr std::chrono::seconds blindly_joinable{1};
     /// A thread with this many reads in the list is taken for one that hands them on.
     static constexpr std::size_t deepest_read = 8;
-    /// How long a read without a timeout waits if it seems to be nested in a lost read. The caller may instead be a
-    /// dispatcher whose workers have not released any read yet, and this gives them the time to do so.
-    static constexpr std::chrono::seconds nested_read_patience{10};
 
     static constexpr const char *held_by_caller = "this thread holds the lock already; locks are not reentrant";
 
@@ -1439,7 +1429,7 @@ private:
         bool waits_for_itself = false;
         // A cancel may have come while is_over() had the mutex unlocked.
         while (is_waiting && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
-            waits_for_itself = !deadline && steady::now() - begun >= nested_read_patience && is_nested_in_lost_read(mine);
+            waits_for_itself = !deadline && is_stuck_in_lost_read(mine, begun);
             if (waits_for_itself)
                 break;
             await_change(mine, guard, deadline);
@@ -1642,8 +1632,9 @@ private:
     std::map<thread_mark, std::size_t> lockers_;
     /// Whether a read of this grant has ended in another thread than its own. Such a read stays listed.
     bool is_handed_on_ = false;
-    /// Whether that has ever happened, with any grant. The program then has a thread that hands its reads to workers.
-    bool has_dispatcher_ = false;
+    /// There is no default, because a thread that hands its reads to workers looks like a nested reader, and has to go
+    /// on waiting for them.
+    std::optional<std::chrono::milliseconds> nested_read_timeout_;
     steady::time_point since_;
     steady::time_point grace_ends_;
     owed_releases owed_;
@@ -1853,9 +1844,8 @@ public:
     ///   earlier readers, so that it loses at most one second of its limit. A single attempt fails instead.
     /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. Once
     ///   any read of the grant was released in another thread, that works only without a limit, and up to 8 reads deep.
-    /// - Nobody joins a grant that is lost. An inner read then waits until its timeout, and without a timeout it fails
-    ///   with errc::lost after 10 s. But if this object has a limit, or any of its reads was ever released in another
-    ///   thread, the inner read keeps waiting for the end of the outer one. docs/cpp.md has the details.
+    /// - Nobody joins a grant that is lost. An inner read then waits for its own outer read, which is a deadlock unless
+    ///   it has a timeout, or the object has a limit. See set_nested_read_timeout().
     [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }
@@ -2007,6 +1997,16 @@ public:
     [[PORTALOCK_ABI]] void release_wait(timeout limit, std::error_code &ec) noexcept
     {
         leave(confirmation(limit)).store(ec);
+    }
+
+    /// Limits how long a read without a timeout waits while an earlier read of the same thread is lost and not yet
+    /// unlocked. The call then fails with errc::lost. By default it waits without a limit, because the thread may have
+    /// handed the earlier read to a worker that will unlock it. This has no effect with lock_options::hold_at_most().
+    template <class Rep, class Period>
+    [[PORTALOCK_ABI]] void set_nested_read_timeout(const std::chrono::duration<Rep, Period> &span) noexcept
+    {
+        if (turns_)
+            turns_->set_nested_read_timeout(std::chrono::milliseconds(detail::to_ms(span)));
     }
 
     /// Cancels all acquires of this object that are running. They fail with errc::cancelled, unless they get

@@ -117,9 +117,8 @@ public:
     ///   earlier readers, so that it loses at most one second of its limit. A single attempt fails instead.
     /// - A thread that reads already joins at any time, and its inner read ends with the limit of the outer one. Once
     ///   any read of the grant was released in another thread, that works only without a limit, and up to 8 reads deep.
-    /// - Nobody joins a grant that is lost. An inner read then waits until its timeout, and without a timeout it fails
-    ///   with errc::lost after 10 s. But if this object has a limit, or any of its reads was ever released in another
-    ///   thread, the inner read keeps waiting for the end of the outer one. docs/cpp.md has the details.
+    /// - Nobody joins a grant that is lost. An inner read then waits for its own outer read, which is a deadlock unless
+    ///   it has a timeout, or the object has a limit. See set_nested_read_timeout().
     [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }
@@ -271,6 +270,16 @@ public:
     [[PORTALOCK_ABI]] void release_wait(timeout limit, std::error_code &ec) noexcept
     {
         leave(confirmation(limit)).store(ec);
+    }
+
+    /// Limits how long a read without a timeout waits while an earlier read of the same thread is lost and not yet
+    /// unlocked. The call then fails with errc::lost. By default it waits without a limit, because the thread may have
+    /// handed the earlier read to a worker that will unlock it. This has no effect with lock_options::hold_at_most().
+    template <class Rep, class Period>
+    [[PORTALOCK_ABI]] void set_nested_read_timeout(const std::chrono::duration<Rep, Period> &span) noexcept
+    {
+        if (turns_)
+            turns_->set_nested_read_timeout(std::chrono::milliseconds(detail::to_ms(span)));
     }
 
     /// Cancels all acquires of this object that are running. They fail with errc::cancelled, unless they get

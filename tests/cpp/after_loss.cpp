@@ -31,9 +31,9 @@ public:
         has_lost_.get_future().wait();
     }
 
-    void finish_job()
+    void finish_job_after(std::chrono::seconds work)
     {
-        CHECK(ended_.wait_for(300ms) == std::future_status::timeout);
+        CHECK(ended_.wait_for(work) == std::future_status::timeout);
         THROWS(lost, lock_.release());
         ended_.get();
     }
@@ -47,24 +47,29 @@ private:
 static void a_nested_read_fails_and_lets_the_writer_in(const pl::client &client)
 {
     pl::lock lock(client, "nested");
+    lock.set_nested_read_timeout(300ms);
     std::shared_lock outer(lock);
     auto writer = std::async(std::launch::async, [&] { const std::lock_guard alone(lock); });
     lose_and_notice(lock);
     CHECK(!lock.try_lock_shared() && !lock.try_lock_shared_for(200ms));
+    const auto begun = std::chrono::steady_clock::now();
     THROWS(lost, lock.lock_shared());
+    CHECK(std::chrono::steady_clock::now() - begun >= 300ms);
     CHECK(writer.wait_for(0s) == std::future_status::timeout);
     outer.unlock();
     writer.get();
 }
 
-static void dispatchers_outwait_a_nested_read(const pl::client &client)
+// Only the program knows how long its workers can take, so no limit applies that it has not asked for.
+static void dispatchers_wait_for_slow_workers(const pl::client &client)
 {
-    pl::lock known(client, "known"), timed(client, "timed");
-    dispatcher(known, pl::forever).finish_job();
-    dispatcher seen_before(known, pl::forever), with_timeout(timed, 1h);
-    a_nested_read_fails_and_lets_the_writer_in(client);
-    seen_before.finish_job();
-    with_timeout.finish_job();
+    pl::lock plain(client, "plain"), timed(client, "timed"), patient(client, "patient");
+    timed.set_nested_read_timeout(1ms);
+    patient.set_nested_read_timeout(1h);
+    dispatcher by_default(plain, pl::forever), with_timeout(timed, 1h), within_limit(patient, pl::forever);
+    by_default.finish_job_after(11s);
+    with_timeout.finish_job_after(0s);
+    within_limit.finish_job_after(0s);
 }
 
 static void the_destructor_cancels_the_wait_of_the_callback(const pl::client &client)
@@ -102,7 +107,8 @@ int main(int argc, char **argv)
     CHECK(argc == 2);
     alarm(120);
     const pl::client client(argv[1]);
-    dispatchers_outwait_a_nested_read(client);
+    a_nested_read_fails_and_lets_the_writer_in(client);
+    dispatchers_wait_for_slow_workers(client);
     the_destructor_cancels_the_wait_of_the_callback(client);
     other_threads_and_callbacks_may_wait_for_a_static_lock_at_exit(client);
 }

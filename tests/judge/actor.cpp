@@ -143,6 +143,7 @@ public:
         client_ = portalock::client(own_url, portalock::client_options().shared_connection(shares_connection));
         options.hold_at_most(milliseconds(limit)).fail_when_locked(fails_when_locked);
         owner_ = std::make_unique<portalock::lock>(client_, name, options);
+        owner_->set_nested_read_timeout(std::chrono::seconds(10));
         own_ = owner_.get();
         own_->on_lost([this](const portalock::loss &) { on_lost(); });
     }

@@ -216,7 +216,7 @@ impl Script {
             let thread = self.threads();
             for _ in 0..2 {
                 let step = self.random_step(dice, other == others);
-                // The manual says that a nested read can hang beside reads that are handed on.
+                // A thread that hands a read on could time out behind another thread's nested read.
                 self.steps.push(Step { thread, writes: dice.one_in(2), end: End::Release, ..step });
             }
         }
