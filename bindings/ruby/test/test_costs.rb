@@ -6,15 +6,17 @@ require_relative "helper"
 class CostsTest < PortalockTest
   def test_a_block_under_a_free_lock_takes_few_method_calls
     Portalock.configure { |config| config.url = "memory://#{name}" }
+    gem_folder = File.dirname(Portalock.method(:synchronize).source_location.first)
     counts = Array.new(200) do
       calls = 0
-      trace = TracePoint.new(:call) { calls += 1 }
+      # Only the gem's methods count, because each version of Ruby implements more of its own methods in Ruby.
+      trace = TracePoint.new(:call) { |call| calls += 1 if call.path.start_with?(gem_folder) }
       trace.enable(target_thread: Thread.current) { Portalock.synchronize(lock_name) { nil } }
       calls
     end
     # Judge the cheapest run. A grant that comes late passes through the client's event thread, which takes more method
     # calls.
-    assert_operator counts.min, :<=, 80
+    assert_includes 1..77, counts.min
   end
 
   def test_threads_that_take_turns_need_no_more_memory
