@@ -276,6 +276,15 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Whether a grant may have reached its limit before the thread could take it up. In Ruby, an
+    /// interrupt still ends such an acquire, so the history shows the loss but not the grant.
+    fn may_have_lost_unseen_grant(&self, attempt: &Attempt) -> bool {
+        let is_outlasted = |limit| attempt.asked + limit <= attempt.answer.at;
+        self.language == Language::Ruby
+            && attempt.answer.status == "cancelled"
+            && self.limit_of(attempt).is_some_and(is_outlasted)
+    }
+
     /// Each loss has to be reported once, and the release of a lost hold has to fail.
     fn check_loss_reports(&mut self) {
         let may_be_lost = |hold: &&Hold| {
@@ -284,7 +293,9 @@ impl<'a> Checker<'a> {
                 released.as_ref().is_some_and(|it| it.is_ok() && it.at < hold.limit_ends);
             cut.is_some() || self.limit_of(hold.attempt).is_some() && !is_in_time
         };
-        if loss_reports(self.attempts) > self.holds.iter().filter(may_be_lost).count() {
+        let known = self.holds.iter().filter(may_be_lost).count();
+        let unseen = self.attempts.iter().filter(|it| self.may_have_lost_unseen_grant(it)).count();
+        if loss_reports(self.attempts) > known + unseen {
             self.faults.push("there are more reports than losses".to_owned());
         }
         if missing_loss_reports(self.attempts) > 0 {

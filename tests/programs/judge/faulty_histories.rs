@@ -191,6 +191,19 @@ fn a_loss_has_to_be_reported_once_and_by_the_release() {
 }
 
 #[test]
+fn a_cancelled_acquire_in_ruby_may_report_a_loss_only_if_it_outlasts_the_limit() {
+    let steps = vec![Step { wait: Wait::CancelAfter(300), ..Step::WRITE }];
+    let script = Script { limit: Some(1_600), steps, ..Script::default() };
+    let count_faults = |language, time| {
+        faults(language, &script, &format!("0 0 asks, 0 {time} lost, 0 {time} answer cancelled"))
+            .len()
+    };
+    assert_eq!(count_faults(Language::Ruby, 1_500), 1);
+    assert_eq!(count_faults(Language::Ruby, 3_900), 0);
+    assert_eq!(count_faults(Language::Cpp, 3_900), 1);
+}
+
+#[test]
 fn a_rival_may_work_beside_a_holder_only_after_the_cut() {
     let steps = vec![Step { is_cut: true, ..Step::WRITE }, RIVAL];
     let script = Script { steps, ..Script::default() };
