@@ -45,18 +45,20 @@ fn a_loading_server_grants_locks_and_delays_tokens() {
     server.kill();
     let url = server.url();
     let plain = lone_lock(&url, "plain");
+    // The server sleeps once for each key, so on a busy machine it loads many times as slowly.
+    let patient = wait(300_000);
     std::thread::scope(|scope| {
-        let plain = scope.spawn(|| (plain.acquire(wait(20_000)), Instant::now()));
+        let plain = scope.spawn(|| (plain.acquire(patient), Instant::now()));
         let early =
             scope.spawn(|| failure(fenced_lock(&client(&url), "jobs").acquire(wait(1_500))));
-        let late = scope
-            .spawn(|| (fenced_lock(&client(&url), "jobs").acquire(wait(20_000)), Instant::now()));
+        let late =
+            scope.spawn(|| (fenced_lock(&client(&url), "jobs").acquire(patient), Instant::now()));
         server.restart();
         let error = early.join().unwrap();
         assert_eq!(error.status(), Status::Server, "{error}");
         assert!(error.message().contains("LOADING"), "{error}");
         let ((plain, at_once), (late, later)) = (plain.join().unwrap(), late.join().unwrap());
-        assert!(plain.is_ok() && late.is_ok());
+        assert!(plain.is_ok() && late.is_ok(), "{plain:?}, {late:?}");
         assert!(at_once < later);
     });
 }
