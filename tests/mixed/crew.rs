@@ -9,7 +9,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::check::{Expected, Summary, check};
-use crate::support::program::{Program, root, ruby};
+use crate::support::program::{Program, Recipe, root, ruby};
 use crate::support::worker::Worker;
 use crate::support::{Server, go, peers, wait_until};
 use crate::worker;
@@ -44,6 +44,7 @@ fn before() -> PathBuf {
 /// The programs that are built first.
 struct Built {
     c: Program,
+    before: Program,
     cpp: Program,
     go: TempDir,
     python: PathBuf,
@@ -53,8 +54,10 @@ impl Built {
     fn new() -> Self {
         let go = TempDir::new().unwrap();
         go::build("tests/mixed/go", ".", go.path());
+        let c = Recipe { compiler: "cc", standard: "c11", flags: &[], libraries: &["-lportalock"] };
         Self {
-            c: Program::compile("tests/mixed/worker.c", &["-lportalock"]),
+            c: Program::compile_by(&c, &["tests/mixed/worker.c"]),
+            before: Program::compile_unchecked(&c, &["tests/mixed/worker.c"]),
             cpp: Program::compile("tests/mixed/worker.cpp", &["-lportalock"]),
             go,
             python: peers::python("4.4.2"),
@@ -63,7 +66,8 @@ impl Built {
 
     fn command(&self, language: Language, job: &[String]) -> Command {
         let mut command = match language {
-            C | Before => self.c.command(),
+            C => self.c.command(),
+            Before => self.before.command(),
             Cpp => self.cpp.command(),
             Go => Command::new(self.go.path().join("mixed")),
             Ruby => ruby("tests/mixed/worker.rb"),

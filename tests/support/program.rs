@@ -132,15 +132,22 @@ impl Program {
 
     /// Compiles one or more source files with this recipe.
     pub fn compile_by(recipe: &Recipe, sources: &[&str]) -> Self {
+        let mut sources = sources.to_vec();
+        // A C++ program may have thread-local destructors of its own.
+        if sources.iter().all(|source| source.ends_with(".c")) {
+            sources.push("tests/c/no_thread_destructors.c");
+        }
+        Self::compile_unchecked(recipe, &sources)
+    }
+
+    /// Compiles these source files without the check that the library registers no thread-local
+    /// destructor. The libraries before 0.12.0 do register them.
+    pub fn compile_unchecked(recipe: &Recipe, sources: &[&str]) -> Self {
         let dir = TempDir::new().unwrap();
         for name in ["libportalock.so", "libportalock.so.0"] {
             std::os::unix::fs::symlink(library(), dir.path().join(name)).unwrap();
         }
-        let mut objects: Vec<_> = sources.iter().map(|source| recipe.object(source)).collect();
-        // A C++ program may have thread-local destructors of its own.
-        if sources.iter().all(|source| source.ends_with(".c")) {
-            objects.push(recipe.object("tests/c/no_thread_destructors.c"));
-        }
+        let objects: Vec<_> = sources.iter().map(|source| recipe.object(source)).collect();
         build(
             recipe
                 .command("PORTALOCK_LDFLAGS")
