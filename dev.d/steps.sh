@@ -20,9 +20,16 @@ count_steps() {
     need_rust && LOGS=$(mktemp -d) || exit
 }
 
+# Stops the background jobs of this shell, and the process group of each job that leads one. `timeout` leads such a group, and would
+# leave its command running if it alone got the signal just after its fork.
+stop_jobs() {
+    local pid
+    for pid in $(jobs -pr); do kill -- "$pid" "-$pid" 2>/dev/null; done
+}
+
 sum_up() {
     local code=$?
-    [ ${#RUNNING[@]} = 0 ] || kill "${RUNNING[@]}" 2>/dev/null
+    stop_jobs
     [ -z "$LOGS" ] || rm -rf "$LOGS"
     if [ ${#SKIPPED[@]} != 0 ]; then
         say "${#SKIPPED[@]} skipped, and not counted as passed"
@@ -76,8 +83,9 @@ begin() {
 # may be called long after the step has ended. Call this in a subshell, which passes SIGTERM on to the command.
 record_duration() {
     local begun=$SECONDS code
+    # The trap comes first, because a signal without it would end this subshell and leave the command running.
+    trap 'stop_jobs; exit 143' TERM HUP
     "${@:2}" &
-    trap 'kill $!' TERM HUP
     wait $!
     code=$?
     echo "$((SECONDS - begun))" >"$1"
@@ -116,7 +124,6 @@ begin_busy_loops() {
     local number
     for ((number = 0; number < $(nproc); number++)); do
         while kill -0 $$; do :; done >/dev/null 2>&1 &
-        RUNNING["busy loop $number"]=$!
     done
 }
 

@@ -71,13 +71,37 @@ fn a_step_in_the_background_reports_its_own_time() {
     assert!((2..1000).contains(&seconds.unwrap().parse().unwrap()), "{said}");
 }
 
+/// Ends a script as soon as its step has started, and asserts that the step ends too. The script
+/// runs `preparation` first.
+fn assert_that_the_step_is_stopped(preparation: &str) {
+    let (passed, said) = run(&format!(
+        r#"
+        mkfifo started
+        (
+            count_steps
+            {preparation}
+            begin step sh -c 'echo $$ >started; exec sleep 120'
+            read -r pid <started && echo "$pid" >pid
+        )
+        timeout 60 tail --pid "$(<pid)" -f /dev/null"#
+    ));
+    assert!(passed, "{said}");
+}
+
 #[test]
 fn the_end_of_the_script_stops_its_steps() {
-    let (passed, said) = run(r#"
-        mkfifo started
-        (count_steps; begin step sh -c 'echo $$ >started; exec sleep 120'; cat started >pid)
-        timeout 60 tail --pid "$(<pid)" -f /dev/null"#);
-    assert!(passed, "{said}");
+    assert_that_the_step_is_stopped("");
+}
+
+#[test]
+fn a_step_is_stopped_if_its_subshell_is_slow_to_set_a_trap() {
+    assert_that_the_step_is_stopped(r#"trap() { sleep 2; builtin trap "$@"; }"#);
+}
+
+#[test]
+fn a_step_is_stopped_if_timeout_does_not_pass_the_signal_on() {
+    // The real `timeout` behaves like this one if the signal arrives just after its fork.
+    assert_that_the_step_is_stopped(r#"timeout() { exec setsid sh -c '"$@" & wait' - "${@:3}"; }"#);
 }
 
 #[test]
