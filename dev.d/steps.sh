@@ -99,7 +99,6 @@ finish() {
     say "$2"
     wait "${RUNNING[$2]}"
     code=$?
-    unset "RUNNING[$2]"
     if [ "$1" = tests ]; then
         read -r good bad < <(count "$log")
         mapfile -t skips < <(sort -u -k 1,2 "$log.skips")
