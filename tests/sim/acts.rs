@@ -6,8 +6,8 @@ use std::time::Duration;
 use portalock::Status;
 use portalock::protocol::{Mode, Phase};
 use portalock::simulation::{
-    Arrival, AttemptId, HoldId, Input, Job, Join, Machine, Notice, Now, Release, RequestEvent,
-    Session, Wake,
+    Arrival, AttemptId, HoldId, Input, Job, Join, LastUse, Machine, Notice, Now, Release,
+    RequestEvent, Session, Wake,
 };
 
 use crate::agenda::{Event, MS, Moment, SECOND, micros};
@@ -31,7 +31,7 @@ impl World {
         }
     }
 
-    fn host_of(&self, actor: usize) -> usize {
+    pub fn host_of(&self, actor: usize) -> usize {
         self.setup.actors[actor].host
     }
 
@@ -60,7 +60,7 @@ impl World {
         self.agenda.put(at, Event::Act { host, life, actor });
     }
 
-    fn wake(&mut self, actor: usize) {
+    pub fn wake(&mut self, actor: usize) {
         let late = self.dice.below(WAKE);
         self.act_at(actor, self.now + late);
     }
@@ -136,6 +136,17 @@ impl World {
         self.act(actor);
     }
 
+    /// For how long a first attempt may go on after its timeout.
+    fn overrun(&self, host: usize) -> Moment {
+        // A server with costs can be slow at each step, but keep answering.
+        if self.setup.costs.is_some() {
+            return self.setup.answer_timeout;
+        }
+        // The steps are the first count and the move from the line. On a shared connection, the
+        // request ahead can also give up at the last moment.
+        (2 + u64::from(self.setup.shares[host])) * self.setup.step
+    }
+
     pub fn cancel(&mut self, actor: usize, serial: u64) {
         if self.actors[actor].serial == serial
             && self.change(actor, |machine, _| machine.cancel(None)) == Wake::Threads
@@ -197,7 +208,7 @@ impl World {
             }
             return has_joined;
         }
-        while let Some(line) = self.hosts[host].pool.pop() {
+        while let Some(line) = self.take_given_line(actor).or_else(|| self.hosts[host].pool.pop()) {
             if self.move_in(actor, join, line) {
                 return true;
             }
@@ -295,19 +306,28 @@ impl Driver for World {
         let host = self.host_of(actor);
         if let (None, Some(deadline)) = (self.actors[actor].deadline, join.deadline) {
             self.actors[actor].deadline = Some(deadline);
-            self.time_up_at(actor, self.hosts[host].clock.moment(deadline) + 2 * self.setup.step);
+            self.time_up_at(actor, self.hosts[host].clock.moment(deadline) + self.overrun(host));
+        }
+        if let Some(wait) = self.poll_login_queue(actor, join) {
+            return wait;
         }
         if self.reuse(actor, join) {
+            self.drop_queue_entry(actor);
             return Input::Joined { is_new: false };
         }
         if join.connect_within.is_none() {
             return Input::NoConnection;
         }
-        let shared_for = self.setup.shares[host].then_some(join.kind.timeouts);
-        let line = self.dial(host, shared_for);
-        if let Some(timeouts) = shared_for {
-            self.hosts[host].shared.push((timeouts, line));
-        }
+        let line = if self.setup.shares[host] {
+            let line = self.dial(host, Some(join.kind.timeouts));
+            self.hosts[host].shared.push((join.kind.timeouts, line));
+            line
+        } else {
+            match self.dial_if_admitted(actor, join) {
+                Ok(line) => line,
+                Err(wait) => return wait,
+            }
+        };
         assert!(self.move_in(actor, join, line), "a new connection refuses an acquire");
         Input::Joined { is_new: true }
     }
@@ -325,11 +345,16 @@ impl Driver for World {
         answer
     }
 
-    fn give_back(&mut self, actor: usize, line: usize) {
+    fn leave_login_queue(&mut self, actor: usize) {
+        self.drop_queue_entry(actor);
+    }
+
+    fn give_back(&mut self, actor: usize, line: usize, last_use: LastUse) {
         let host = self.host_of(actor);
         if self.setup.shares[host] || !self.stands(host, line) {
             return;
         }
+        let Some(line) = self.offer_line(host, line, last_use) else { return };
         self.hosts[host].pool.push(line);
         if self.hosts[host].pool.len() > POOL {
             let surplus = self.hosts[host].pool.remove(0);

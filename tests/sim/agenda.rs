@@ -25,6 +25,8 @@ pub fn micros(span: Duration) -> Moment {
 pub enum Event {
     /// Packets may have come to the server on this connection.
     Up(usize),
+    /// A server with costs has finished its work on the oldest packet.
+    Served,
     /// The server goes on with a command of this connection.
     NextPart(usize),
     /// Packets may have come to the client on this connection.

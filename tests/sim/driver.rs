@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use portalock::Result;
 use portalock::simulation::{
-    Action, AttemptId, Input, Job, Join, Machine, Notice, Now, OpResult, Session, SessionOp,
-    pause_error,
+    Action, AttemptId, Input, Job, Join, LastUse, Machine, Notice, Now, OpResult, Session,
+    SessionOp, pause_error,
 };
 
 use crate::socket::Plug;
@@ -37,7 +37,8 @@ pub trait Driver {
         line: usize,
         call: impl FnOnce(Option<&mut Session<Plug>>) -> R,
     ) -> R;
-    fn give_back(&mut self, _actor: usize, _line: usize) {}
+    fn give_back(&mut self, _actor: usize, _line: usize, _last_use: LastUse) {}
+    fn leave_login_queue(&mut self, _actor: usize) {}
     fn discard(&mut self, _actor: usize, _line: usize) {}
 
     /// In a world without a router the server has one address, which is known at once.
@@ -64,14 +65,18 @@ pub trait Driver {
             input = match self.change(actor, |machine, now| machine.step(job, input, now)) {
                 Action::Wait(until) => return Progress::Pending(until),
                 Action::End(outcome, spare) => {
+                    if matches!(job, Job::Acquire(_)) {
+                        self.leave_login_queue(actor);
+                    }
                     if let Some(line) = spare {
-                        self.give_back(actor, line);
+                        self.give_back(actor, line, LastUse::Served);
                     }
                     return Progress::Ended(outcome);
                 }
                 Action::Join(join) => self.join(actor, &join),
                 Action::Call(line, attempt, call) => self.call(actor, line, attempt, call),
                 Action::Diagnose { error, connection, doubts_topology, .. } => {
+                    self.leave_login_queue(actor);
                     if doubts_topology {
                         self.doubt(actor, connection);
                     }
@@ -104,9 +109,9 @@ pub trait Driver {
             None => ended_session(now).call(&names, attempt, call, now),
         });
         if let OpResult::Stopped { stopped, .. } = result
-            && stopped.was_pending()
+            && let Some(last_use) = LastUse::after(stopped)
         {
-            self.give_back(actor, line);
+            self.give_back(actor, line, last_use);
         }
         Input::Called(result)
     }

@@ -219,6 +219,7 @@ impl World {
         victim.alive = false;
         victim.lines.clear();
         victim.pool.clear();
+        victim.logins = None;
         victim.shared.clear();
         victim.scouts = Default::default();
         victim.list_cache = portalock::simulation::ClientListCache::with_connections();
@@ -370,7 +371,7 @@ impl World {
         self.dice.shuffle(&mut conns);
         for conn in conns {
             for (_, packet) in waiting.iter().filter(|(other, _)| *other == conn) {
-                self.reach_server(conn, packet.clone());
+                self.enter_server(conn, packet.clone());
             }
         }
     }

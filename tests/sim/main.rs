@@ -11,11 +11,12 @@
 //!   packets as events.
 //! * [`fingerprint`]: a hash of all that the clients send. [`trace`]: what their machines do.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the
-//!   connections.
+//!   connections. [`logins`]: their wait for a new one.
 //! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the
 //!   checks.
-//! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`overload`], [`heirs`],
-//!   [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`]: many runs.
+//! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`overload`], [`recovery`],
+//!   [`heirs`], [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`]:
+//!   many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 //! * [`routing`]: the way to the server, through DNS, sentinels or a cluster.
@@ -42,6 +43,7 @@ mod interleaving;
 mod judge;
 mod keys;
 mod lists;
+mod logins;
 mod lua;
 mod network;
 mod node;
@@ -52,6 +54,7 @@ mod promise;
 mod readers;
 mod recipes;
 mod reconnect;
+mod recovery;
 mod refusals;
 mod resp;
 mod routing;

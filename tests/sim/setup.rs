@@ -13,6 +13,7 @@ use crate::arrivals::Pace;
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
 use crate::interleaving::Interleaving;
+use crate::logins::Costs;
 use crate::network::Buffers;
 use crate::node::{Echoes, Lists};
 
@@ -33,6 +34,10 @@ pub struct Setup {
     /// The bits a second in each direction, for the hosts that have a limit.
     pub bandwidth: BTreeMap<usize, u64>,
     pub buffers: Buffers,
+    /// Without them the server needs no time.
+    pub costs: Option<Costs>,
+    /// Whether a TCP handshake shows only the way to a proxy on the same host.
+    pub has_local_proxy: bool,
     /// The bytes that are added to the name of each lock.
     pub name_padding: usize,
     /// How long a pipeline may wait for those of other locks on its connection.
@@ -139,6 +144,8 @@ impl Setup {
             spike,
             bandwidth: BTreeMap::new(),
             buffers: Buffers::SMALL,
+            costs: None,
+            has_local_proxy: false,
             name_padding: 0,
             queueing: 0,
             answer_timeout: dice.pick(&[SECOND, 5 * SECOND]),

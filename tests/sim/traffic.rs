@@ -60,7 +60,15 @@ impl World {
             let id = timeouts.announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), opened);
         }
-        let new = Line { session, conn, conns, retired: false, visit_due: false, ring_due: None };
+        let new = Line {
+            session,
+            conn,
+            conns,
+            login: None,
+            retired: false,
+            visit_due: false,
+            ring_due: None,
+        };
         self.hosts[host].lines.push(Some(new));
         line
     }
@@ -82,6 +90,7 @@ impl World {
         self.agenda.put(at, Event::Up(conn));
         self.network[conn].life = self.hosts[host].life;
         self.network[conn].line = line;
+        self.network[conn].dialled_at = self.now;
         // The socket accepts bytes only after `open_gate`.
         self.network[conn].socket.borrow_mut().room = 0;
         plug
@@ -138,7 +147,7 @@ impl World {
             match &mut self.stalled {
                 // The operating system of a stalled server still accepts connections.
                 Some(waiting) if packet != Packet::Syn => waiting.push((conn, packet)),
-                _ => self.reach_server(conn, packet),
+                _ => self.enter_server(conn, packet),
             }
         }
     }
@@ -228,6 +237,9 @@ impl World {
         }
         let here = self.hosts[host].life == self.network[conn].life && self.hosts[host].alive;
         while let Some(packet) = self.network.arrival(conn, DOWN, self.now) {
+            if packet == Packet::Accepted {
+                self.network[conn].handshake = Some(self.now - self.network[conn].dialled_at);
+            }
             if here && self.network[conn].reach_client(packet) {
                 self.wake_line(conn);
             }
@@ -315,6 +327,7 @@ impl World {
         for conn in conns {
             self.pump_socket(conn, watched);
         }
+        self.report_login(host, line);
         self.may_have_decided(host, line);
         for (attempt, what) in told {
             self.heard(host, attempt, what);

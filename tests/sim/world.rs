@@ -14,6 +14,7 @@ use crate::faults::ALL_FAULTS;
 use crate::host::{Actor, Doing, Host};
 use crate::interleaving::{Backlogs, Interleaving};
 use crate::judge::Judge;
+use crate::logins::ServerBacklog;
 use crate::network::{Network, Packet};
 use crate::node::Node;
 use crate::promise::Belief;
@@ -50,6 +51,7 @@ pub struct World {
     pub agenda: Agenda,
     pub node: Node,
     pub backlogs: Backlogs,
+    pub server_backlog: ServerBacklog,
     /// The packets that have come while the server is stalled.
     pub stalled: Option<Vec<(usize, Packet)>>,
     pub stalled_since: Moment,
@@ -114,6 +116,7 @@ impl World {
             agenda: Agenda::default(),
             node,
             backlogs: Backlogs::default(),
+            server_backlog: ServerBacklog::default(),
             stalled: None,
             stalled_since: 0,
             down: false,
@@ -257,6 +260,7 @@ impl World {
         }
         match event {
             Event::Up(conn) => self.up_arrives(conn),
+            Event::Served => self.finish_packet(),
             Event::NextPart(conn) => self.run_parts(conn),
             Event::Down(conn) => self.down_arrives(conn),
             Event::GiveUp { conn, since } => self.give_up(conn, since),

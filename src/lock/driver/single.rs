@@ -68,6 +68,8 @@ impl LockCore {
             self.change(&mut inner, |machine, now| {
                 machine.abort(Job::Acquire(hold), error.message(), now.instant)
             });
+            let _entry = inner.queue_entry.take();
+            drop(inner);
             return Err(error);
         }
         *started = Some(hold);

@@ -169,6 +169,23 @@ impl RetryPolicy {
         self.limit_of(steps).map_or(at, |limit| limit.min(at))
     }
 
+    /// Until when the attempt may wait in the login queue. Unlike the attempt's own steps, that
+    /// wait never lasts longer than one step beyond the timeout.
+    pub fn queue_limit(&self) -> Option<Instant> {
+        let step = self.first.map_or(Duration::ZERO, |first| first.step);
+        Some(self.bounded(1, self.deadline? + step))
+    }
+
+    /// Whether a further step of the server would give the attempt more time.
+    pub fn may_overrun(&self, now: Instant) -> bool {
+        self.first.is_some_and(|first| now < first.end)
+    }
+
+    /// Whether the acquire ends at its first error.
+    pub fn is_single(&self) -> bool {
+        self.once
+    }
+
     /// Whether the time is up. `answered` says that another member is known to come first.
     pub fn is_overdue(&self, answered: bool, now: Instant) -> bool {
         let limit = if answered { self.deadline } else { self.limit() };

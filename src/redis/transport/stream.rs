@@ -102,6 +102,13 @@ impl Stream {
         self.keepalive.is_some()
     }
 
+    /// The round trip of the TCP handshake, which has just ended. The kernel measures it, so a busy
+    /// process does not distort it. `None` if a packet had to be repeated, which a server with a
+    /// full backlog causes too, and on systems other than Linux.
+    pub(crate) fn handshake_round_trip(&self) -> Option<Duration> {
+        if self.is_tcp() { self.socket.unrepeated_round_trip() } else { None }
+    }
+
     /// Like [`receive`](Transport::receive), but returns zero only once the peer has closed the
     /// socket itself. With TLS, `receive` already does so at the peer's `close_notify`.
     pub(crate) fn receive_until_closed(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

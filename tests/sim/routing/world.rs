@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use portalock::protocol::{Mode, Mutant, MutantSwitch, Names};
 use portalock::simulation::{
-    Address, Arrival, HoldId, Input, Job, Join, Machine, Need, Notice, Now, Release, Router,
-    SentinelRoutes, Session, Settings, Topology,
+    Address, Arrival, HoldId, Input, Job, Join, LastUse, Machine, Need, Notice, Now, Release,
+    Router, SentinelRoutes, Session, Settings, Topology,
 };
 use portalock::{LockOptions, Wait};
 
@@ -365,7 +365,7 @@ impl Driver for World {
         answer
     }
 
-    fn give_back(&mut self, _: usize, id: usize) {
+    fn give_back(&mut self, _: usize, id: usize, _: LastUse) {
         match self.connections.get_mut(&id) {
             Some(connection) if self.keeps_connections => connection.is_pooled = true,
             Some(connection) => connection.session.close(),

@@ -1,0 +1,160 @@
+//! Requests for free locks keep arriving at a server that can serve them all, but could not log in
+//! each of them.
+
+use portalock::Wait;
+use portalock::protocol::Mutant;
+
+use crate::agenda::{MS, Moment, SECOND, span};
+use crate::arrivals::{self, Pace, Patience, member};
+use crate::effort::share_of;
+use crate::faults::Fault;
+use crate::logins::Costs;
+use crate::setup::{Role, Setup};
+use crate::world::World;
+
+const RATE: u64 = 400;
+const WORK: Moment = 10 * MS;
+/// The locks take about a third of the server's time, and a login for each would take twice its time.
+const COSTS: Costs = Costs { login: 5 * MS, other: 300 };
+const DISTURBED_AT: Moment = 2 * SECOND;
+const NEAR: (Moment, Moment) = (100, 300);
+
+/// Gives each request a lock of its own.
+fn service(seed: u64, patience: Patience, hosts: usize, change: impl FnOnce(&mut Setup)) -> World {
+    let role = |(lock, (wait, pace, starts)): (usize, (Wait, Pace, Moment))| Role {
+        lock,
+        waits: [wait; 2],
+        pace: Some(pace),
+        ..member(lock % hosts, 0, starts, WORK)
+    };
+    let actors: Vec<_> = patience.stream(RATE, WORK).enumerate().map(role).collect();
+    let mut world = arrivals::world(seed, actors, 60 * SECOND, |setup| {
+        setup.hosts = hosts;
+        setup.shares = vec![false; hosts];
+        setup.locks = setup.actors.len();
+        setup.unavailable = vec![SECOND; setup.locks];
+        setup.answer_timeout = 5 * SECOND;
+        setup.latency = NEAR;
+        change(setup);
+    });
+    world.start();
+    world
+}
+
+struct Recovery {
+    /// The grants in the fourth second after the disturbance.
+    grants: u64,
+    /// The connections since the disturbance began.
+    connections: usize,
+    violation: Option<String>,
+}
+
+fn recovery(
+    seed: u64,
+    fault: Fault,
+    patience: Patience,
+    hosts: usize,
+    mutant: Option<Mutant>,
+) -> Recovery {
+    let mut world = service(seed, patience, hosts, |setup| {
+        // With RESP2, the same commands come in several packets.
+        let other = if setup.is_resp2 { COSTS.other / 3 } else { COSTS.other };
+        setup.costs = Some(Costs { other, ..COSTS });
+        // The judge has to allow for the server's backlog.
+        setup.queueing = 100 * MS;
+        setup.planned = vec![(DISTURBED_AT, fault, SECOND)];
+        setup.mutant = mutant;
+    });
+    let mut run_until = |until| {
+        world.run_until(until, |_| false);
+        let accepted = (1..world.network.next_id()).filter(|id| world.network[*id].has_spoken);
+        (world.stats.sections, accepted.count() / (1 + usize::from(world.setup.is_resp2)))
+    };
+    let (_, connections_before) = run_until(DISTURBED_AT);
+    let (grants_before, _) = run_until(DISTURBED_AT + 4 * SECOND);
+    let (grants, connections) = run_until(DISTURBED_AT + 5 * SECOND);
+    Recovery {
+        grants: grants - grants_before,
+        connections: connections - connections_before,
+        violation: world.judge.violation,
+    }
+}
+
+const PATIENCES: [Patience; 4] = [
+    Patience::Timeout(2 * SECOND),
+    Patience::Timeout(100 * MS),
+    Patience::Cancel(2 * SECOND),
+    Patience::Cancel(300 * MS),
+];
+
+#[test]
+fn a_service_recovers_from_a_stall_and_from_a_restart() {
+    for seed in 1..=share_of(6) {
+        for fault in [Fault::Stall, Fault::Restart] {
+            for (patience, hosts) in PATIENCES.into_iter().flat_map(|its| [(its, 1), (its, 5)]) {
+                let Recovery { grants, connections, violation } =
+                    recovery(seed, fault, patience, hosts, None);
+                let case = format!("seed {seed}, {fault:?}, {patience:?}, {hosts} hosts");
+                assert_eq!(violation, None, "{case}");
+                assert!(grants >= RATE * 9 / 10, "{case}: {grants} grants");
+                assert!(connections < RATE as usize, "{case}: {connections} connections");
+            }
+        }
+    }
+}
+
+#[test]
+fn without_the_login_queue_a_service_collapses() {
+    for fault in [Fault::Stall, Fault::Restart] {
+        let mutant = Some(Mutant::NeverQueueLogins);
+        let Recovery { grants, connections, .. } = recovery(1, fault, PATIENCES[0], 1, mutant);
+        assert!(grants < RATE / 2, "{fault:?}: {grants} grants");
+        assert!(connections > 2 * RATE as usize, "{fault:?}: {connections} connections");
+    }
+}
+
+/// The round trip grows to `round_trip` from one moment to the next. Returns how many requests fail
+/// in each of the following seconds.
+fn failures_after_move(wait: Wait, round_trip: Moment, has_local_proxy: bool) -> Vec<u64> {
+    let far = (round_trip / 2, round_trip / 2 + MS);
+    let mut world = service(1, Patience::Timeout(3 * SECOND), 1, |setup| {
+        for role in &mut setup.actors {
+            role.waits = [wait; 2];
+        }
+        // The judge takes its limits from this.
+        setup.latency = far;
+        setup.has_local_proxy = has_local_proxy;
+    });
+    world.setup.latency = NEAR;
+    world.run_until(DISTURBED_AT, |_| false);
+    world.setup.latency = far;
+    let failures = (1..=8).map(|second| {
+        let before = world.stats.failures + world.stats.timeouts;
+        world.run_until(DISTURBED_AT + second * SECOND, |_| false);
+        world.stats.failures + world.stats.timeouts - before
+    });
+    let failures = failures.collect();
+    assert_eq!(world.judge.violation, None);
+    failures
+}
+
+#[test]
+fn no_request_fails_because_a_server_on_a_direct_connection_moves_away() {
+    let short = Wait::For(span(50 * MS));
+    for (wait, round_trip) in [(short, 30), (short, 100), (short, 200), (Wait::Once, 600)] {
+        assert_eq!(failures_after_move(wait, round_trip * MS, false), [0; 8], "{round_trip} ms");
+    }
+}
+
+#[test]
+fn a_client_behind_a_proxy_adapts_to_a_server_that_moves_away() {
+    for round_trip in [30, 100, 200] {
+        assert_eq!(
+            failures_after_move(Wait::Once, round_trip * MS, true),
+            [0; 8],
+            "{round_trip} ms"
+        );
+        let failures = failures_after_move(Wait::For(span(50 * MS)), round_trip * MS, true);
+        assert_eq!(failures[5..], [0; 3], "{round_trip} ms");
+    }
+}
