@@ -1380,7 +1380,7 @@ pl_status pl_client_options_set_connect_timeout(struct pl_client_options *option
  * Sets how many unused connections the client keeps open for later acquires.
  *
  * @param options      the options
- * @param connections  0 to 1024. The default is 8
+ * @param connections  0 to 1024. The default is 8, and a busy client then keeps further ones for up to 250 ms
  * @param error        receives the error; may be `NULL`
  * @return `PL_OK` or `PL_INVALID`
  */

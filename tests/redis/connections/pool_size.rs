@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use log::Level;
-use portalock::{Client, ClientOptions, Wait};
+use portalock::{Client, ClientOptions, Lock, Wait};
 
 use crate::support::process::alone;
 use crate::support::proxy::Proxy;
@@ -235,4 +235,44 @@ fn a_lock_replaces_the_connection_of_an_observer_that_the_server_has_closed() {
         own.acquire(Wait::Once).unwrap();
         own.release_wait(LONG).unwrap();
     }
+}
+
+/// Takes and releases 20 locks at a time, beside `held` others. Returns the connections that the
+/// waves after the first have opened.
+fn reopened_in_waves(options: ClientOptions, held: usize) -> usize {
+    const WAVES: usize = 4;
+    let server = Server::start();
+    let proxy = Proxy::far(server.port(), ms(250));
+    let client = Client::new(&proxy.url(), options).unwrap();
+    let locks: Vec<_> = (0..held + 20).map(|at| lock(&client, &format!("job{at}"))).collect();
+    let take = |locks: &[Lock]| {
+        for lock in locks {
+            lock.start_acquire(None, Wait::For(LONG), Some(Box::new(|_| {}))).unwrap();
+        }
+        assert!(wait_until(LONG, || locks.iter().all(Lock::is_held)));
+    };
+    let release = || locks[held..].iter().for_each(|lock| lock.release().unwrap());
+    take(&locks);
+    let before = proxy.connections();
+    for _ in 0..WAVES {
+        release();
+        take(&locks[held..]);
+    }
+    release();
+    let kept = (8 + held) * server.connections_per_member();
+    assert!(wait_until(LONG, || tcp_connections(&server) == kept), "{}", tcp_connections(&server));
+    (proxy.connections() - before) / server.connections_per_member()
+}
+
+#[test]
+fn only_a_busy_client_without_a_pool_size_keeps_its_surplus_for_the_next_wave() {
+    const ALL: usize = 4 * (20 - 8);
+    let mut explicit = ClientOptions::new();
+    explicit.pool_size(8).unwrap();
+    let cases = [(ClientOptions::new(), 3), (ClientOptions::new(), 2), (explicit, 3)];
+    let [busy, quiet, limited] = std::thread::scope(|scope| {
+        let start = |(options, held)| scope.spawn(move || reopened_in_waves(options, held));
+        cases.map(start).map(|thread| thread.join().unwrap())
+    });
+    assert!(busy < ALL && quiet >= ALL && limited >= ALL, "{busy}, {quiet}, {limited}");
 }

@@ -19,7 +19,7 @@ module Portalock
     # @param connect_timeout [Numeric, nil] the limit for one attempt to connect with the login, and for each
     #   answer of the server, in seconds. The default is 5
     # @param pool_size [Integer, nil] how many unused connections to keep open for later acquires: 0 to 1024.
-    #   The default is 8
+    #   The default is 8, and a busy client then keeps further ones for up to 250 ms
     # @param shared_connection [Boolean, nil] put all locks of the client on one connection, in a cluster on
     #   one to each master. If that connection is lost, all its locks are lost. The default is false
     # @param keepalive [Numeric, nil] how long the other end of a TCP connection may be silent before the
