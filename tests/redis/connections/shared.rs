@@ -592,3 +592,25 @@ fn writers_never_hold_a_lock_beside_others() {
     });
     assert_eq!(server.members("busy-0") + server.members("busy-1"), 0);
 }
+
+/// The counter of tickets lasts for a week, so each name that had one would leave a key behind.
+#[test]
+fn a_writer_behind_a_join_draws_a_ticket_only_if_that_join_finds_another_client() {
+    let server = Server::start();
+    let proxy = Proxy::before(server.port());
+    let sharing = sharing_client(&proxy.url());
+    round_trip(&sharing);
+    let rival = lone_lock(&server.url(), "taken");
+    rival.acquire(Wait::For(LONG)).unwrap();
+    sharing.event_descriptor().unwrap();
+    proxy.hold();
+    let locks = ["free", "free", "taken", "taken"].map(|name| lock(&sharing, name));
+    for lock in &locks {
+        assert!(!lock.begin_acquire(None, Wait::For(LONG)).unwrap());
+    }
+    proxy.resume();
+    let counters = || server.run::<Vec<String>>(&["KEYS", "*-lock-line"]);
+    assert!(wait_until(LONG, || locks[0].is_held() && !counters().is_empty()));
+    round_trip(&sharing);
+    assert_eq!(counters(), ["taken-lock-line"]);
+}

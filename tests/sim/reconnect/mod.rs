@@ -120,7 +120,7 @@ fn chosen_seed_holds(draw: Draw, seed: u64, faults: &[Fault], mutant: Mutant, ha
 #[test]
 fn a_try_behind_an_heir_hears_of_the_pause() {
     let faults = [Fault::Restart, Fault::Crash];
-    chosen_seed_holds(with_heirs, 219, &faults, Mutant::HeirForgetsPause, "is refused");
+    chosen_seed_holds(with_heirs, 1_280, &faults, Mutant::HeirForgetsPause, "is refused");
 }
 
 #[test]
