@@ -3,6 +3,7 @@
 use std::os::fd::RawFd;
 use std::time::{Duration, Instant};
 
+use super::descriptor_peak::DescriptorPeak;
 use crate::base::descriptors;
 
 /// A pool is too small if it has to replace this many connections within [`WINDOW`].
@@ -37,9 +38,7 @@ pub(super) struct Churn {
     replaced: u32,
     /// When the replacements so far would have ended at the [`PACE`].
     paced_until: Option<Instant>,
-    /// The highest descriptor that a connection has got since the replacements were last behind
-    /// the [`PACE`]. It shows how many descriptors the process needs at the peak of this load.
-    highest_descriptor: RawFd,
+    peak: DescriptorPeak,
     told: Option<Advice>,
 }
 
@@ -56,10 +55,7 @@ impl Churn {
 
     /// Notes a new connection. It counts if it only replaces one that the full pool has closed.
     pub(super) fn note_opened(&mut self, descriptor: RawFd, now: Instant) -> Option<Advice> {
-        if self.lead(now).is_zero() {
-            self.highest_descriptor = 0;
-        }
-        self.highest_descriptor = self.highest_descriptor.max(descriptor);
+        self.peak.note(descriptor, descriptors::left_above, now);
         if !self.is_counting(now) || self.replaced == self.closed {
             return None;
         }
@@ -82,7 +78,7 @@ impl Churn {
     /// program may open other connections or files before these sockets have closed. A smaller
     /// share would make large batches block ports in a process with the usual limit of 1,024.
     pub(super) fn quit_limit(&self, now: Instant) -> Option<usize> {
-        let spare = || descriptors::left_above(self.highest_descriptor) / 2;
+        let spare = || descriptors::left_above(self.peak.highest()) / 2;
         self.is_heavy(now).then(|| spare().min(MOST_QUITTING) as usize)
     }
 

@@ -9,6 +9,7 @@
 mod churn;
 mod connector;
 mod credentials;
+mod descriptor_peak;
 mod driver;
 mod idle_connections;
 mod list_caches;
