@@ -2,6 +2,7 @@
 //! and another one waits for each. Every row of [`table`] runs with each [`Kind`] of lock, beside
 //! the clients and keys of other programs. [`verdict`] judges the counts. From 200 locks on, as in
 //! `./dev soak load`, it also compares them with a tenth of the locks on empty servers.
+//! [`arrivals`] has the cases in which requests keep arriving.
 //!
 //! * `PORTALOCK_LOAD_LOCKS` sets the number of locks.
 //! * `PORTALOCK_LOAD_AT_ONCE` says how many locks the cases that run side by side may have
@@ -13,6 +14,7 @@
 #[macro_use]
 mod support;
 
+mod arrivals;
 mod neighbours;
 mod program;
 mod scene;

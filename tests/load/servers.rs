@@ -4,7 +4,7 @@ use std::ops::{Add, Sub};
 
 use crate::support::cluster::Cluster;
 use crate::support::reconnect::{settle, settle_cluster};
-use crate::support::sentinel::{Estate, MASTER};
+use crate::support::sentinel::{Estate, MASTER, Sentinel};
 use crate::support::{Server, process::LONG, wait_until};
 
 /// None of them fails over by itself, because a busy machine could then add a disturbance of its
@@ -49,6 +49,20 @@ impl Servers {
         }
     }
 
+    /// The ports of all servers and sentinels.
+    pub fn ports(&self) -> Vec<u16> {
+        let (servers, sentinels) = self.all();
+        servers.iter().map(Server::port).chain(sentinels.iter().map(Sentinel::port)).collect()
+    }
+
+    fn all(&self) -> (&[Server], &[Sentinel]) {
+        match self {
+            Self::Single(server) => (std::slice::from_ref(server), &[]),
+            Self::Sentinels(estate) => (&estate.servers, &estate.sentinels),
+            Self::Cluster(cluster) => (&cluster.nodes, &[]),
+        }
+    }
+
     pub fn masters(&mut self) -> &mut [Server] {
         match self {
             Self::Single(server) => std::slice::from_mut(server),
@@ -83,11 +97,7 @@ impl Servers {
 
     /// The work of all that run.
     pub fn work(&self) -> Work {
-        let (servers, sentinels) = match self {
-            Self::Single(server) => (std::slice::from_ref(server), &[][..]),
-            Self::Sentinels(estate) => (&estate.servers[..], &estate.sentinels[..]),
-            Self::Cluster(cluster) => (&cluster.nodes[..], &[][..]),
-        };
+        let (servers, sentinels) = self.all();
         let of_sentinels = sentinels
             .iter()
             .map(|sentinel| Work::in_stats(&sentinel.ask::<String>(&["INFO", "stats"]).unwrap()));

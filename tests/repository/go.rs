@@ -11,9 +11,14 @@ use crate::support::program::root;
 
 #[test]
 fn go_vet_and_gofmt_accept_the_sources() {
-    for folder in
-        ["bindings/go", "examples/go", "tests/install/go", "tests/judge/go", "tests/mixed/go"]
-    {
+    for folder in [
+        "bindings/go",
+        "examples/go",
+        "tests/install/go",
+        "tests/judge/go",
+        "tests/load/go",
+        "tests/mixed/go",
+    ] {
         output(go(folder).args(["vet", "./..."]));
         let mut format = Command::new("gofmt");
         assert_eq!(output(format.current_dir(root().join(folder)).args(["-l", "."])), "");
