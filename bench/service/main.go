@@ -1,8 +1,12 @@
 // A service that takes a free lock for each request: service KIND URL REQUESTS TIME. It says "ready" after a warm-up,
 // waits for a line, works for TIME, and prints how many locks it has taken. It ends after another line.
+//
+// With the further argument "arriving", REQUESTS is their rate, and each works for 10 ms under its lock. The service then
+// answers each line with the number of locks that it takes in the following TIME.
 package main
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"log"
@@ -26,12 +30,15 @@ func must(err error) {
 	}
 }
 
-func ours(url string, options ...portalock.ClientOption) locker {
+func ours(url string, timeout, hold time.Duration, options ...portalock.ClientOption) locker {
 	client, err := portalock.NewClient(url, options...)
 	must(err)
-	work := func(context.Context) error { return nil }
+	work := func(context.Context) error {
+		time.Sleep(hold)
+		return nil
+	}
 	return func(name string) error {
-		return client.WithLock(context.Background(), name, work, portalock.WithTimeout(time.Minute))
+		return client.WithLock(context.Background(), name, work, portalock.WithTimeout(timeout))
 	}
 }
 
@@ -73,20 +80,53 @@ func serve(lock locker, requests int, span time.Duration) int64 {
 	return count.Load()
 }
 
+// arrive starts requests at random times, whatever becomes of the earlier ones, and counts those that succeed.
+func arrive(lock locker, rate int, done *atomic.Int64) {
+	for number, next := 0, time.Now(); ; number++ {
+		next = next.Add(time.Duration(rand.ExpFloat64() / float64(rate) * float64(time.Second)))
+		time.Sleep(time.Until(next))
+		go func(name string) {
+			if lock(name) == nil {
+				done.Add(1)
+			}
+		}("order:" + strconv.Itoa(number))
+	}
+}
+
+func countArrivals(lock locker, rate int, span time.Duration) {
+	var done atomic.Int64
+	go arrive(lock, rate, &done)
+	time.Sleep(3 * span)
+	fmt.Println("ready")
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		done.Store(0)
+		time.Sleep(span)
+		fmt.Println(done.Load())
+	}
+}
+
 func main() {
 	url := os.Args[2]
 	requests, err := strconv.Atoi(os.Args[3])
 	must(err)
 	span, err := time.ParseDuration(os.Args[4])
 	must(err)
+	timeout, hold, isArriving := time.Minute, time.Duration(0), len(os.Args) > 5
+	if isArriving {
+		timeout, hold = 2*time.Second, 10*time.Millisecond
+	}
 	var lock locker
 	switch os.Args[1] {
 	case "key":
 		lock = key(url)
 	case "shared":
-		lock = ours(url, portalock.WithSharedConnection())
+		lock = ours(url, timeout, hold, portalock.WithSharedConnection())
 	default:
-		lock = ours(url)
+		lock = ours(url, timeout, hold)
+	}
+	if isArriving {
+		countArrivals(lock, requests, span)
+		return
 	}
 	serve(lock, requests, span/4)
 	fmt.Println("ready")

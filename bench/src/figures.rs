@@ -15,6 +15,7 @@ mod overload;
 mod pairs;
 mod reaper;
 mod recipes;
+mod recovery;
 mod server;
 mod services;
 mod uses;
@@ -40,11 +41,12 @@ const SAMPLES_OF_P99: usize = 200;
 
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 15] = [
+pub const SECTIONS: [(&str, Steps); 16] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
     ("languages", &[Bench::languages, Bench::runs]),
     ("go-service", &[Bench::go_service]),
+    ("recovery", &[Bench::recovery]),
     ("hand-overs", &[Bench::hand_overs, Bench::deaths, Bench::stopped_holder, Bench::standby]),
     ("idle", &[Bench::held, Bench::cost_of_is_held]),
     ("contention", &[Bench::fairness, Bench::timeouts]),

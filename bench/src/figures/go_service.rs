@@ -8,11 +8,9 @@ use crate::ports::free_port;
 use crate::process::{Worker, installed};
 
 /// The argument of bench/service, and the row.
-const KINDS: [(&str, &str); 3] = [
-    ("default", "portalock"),
-    ("shared", "portalock, shared connection"),
-    ("key", "a key, with redigo"),
-];
+pub const OWN_KINDS: [(&str, &str); 2] =
+    [("default", "portalock"), ("shared", "portalock, shared connection")];
+const KEY: (&str, &str) = ("key", "a key, with redigo");
 
 impl Bench {
     pub fn go_service(&mut self) {
@@ -20,7 +18,7 @@ impl Bench {
         let (tls_url, certificate) = self.open_tls_port(folder.path());
         self.report.table("200 requests at once");
         for (url, suffix) in [(self.server.url.clone(), ""), (tls_url, ", TLS")] {
-            for (kind, row) in KINDS {
+            for (kind, row) in OWN_KINDS.into_iter().chain([KEY]) {
                 let mut service = installed("service");
                 service.args([kind, &url]).args(self.pick(["200", "4s"], ["20", "100ms"]));
                 service.env("SSL_CERT_FILE", &certificate);
@@ -53,7 +51,7 @@ impl Bench {
     }
 
     /// Lets the server listen for TLS too. Returns the URL, and the file of its certificate.
-    fn open_tls_port(&self, folder: &Path) -> (String, PathBuf) {
+    pub(super) fn open_tls_port(&self, folder: &Path) -> (String, PathBuf) {
         const REQUEST: &str = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=bench \
             -config /dev/null -addext subjectAltName=IP:127.0.0.1 -keyout key -out certificate";
         let made =
