@@ -3,30 +3,24 @@
 //! A login costs the server and the client many times as much as a lock. Once they fall behind, no
 //! request finds an idle connection, and each new login puts them further behind. So while many
 //! logins are late, requests wait for a connection that another one gives back, or for their turn to
-//! log in. Logins that take long only because the server is far away hold nobody up.
+//! log in. If logins take long for another reason than their number, the queue soon dissolves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::login_times::{LoginTimes, MANY_LOGINS, TOLERABLE_DELAY};
-use super::session::Stopped;
-use crate::base::error::{Error, Status};
+use super::session::{LoginOutcome, Stopped};
 use crate::protocol::Mutant;
 
 /// While requests queue, one of them logs in at least this often, which is called a *probe*. The
-/// network may have lost the late logins, or another server may have become the master. If a quarter
-/// of the requests get no connection from a release, or if one has given up, the interval is
-/// [`TOLERABLE_DELAY`].
+/// network may have lost the late logins, or another server may have become the master. Unless
+/// releases serve the queue faster than it grows, the interval is [`TOLERABLE_DELAY`].
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long a late login counts, from its beginning. This outlasts the default time limit of a
 /// login, or the queue would dissolve in front of a server that is many seconds behind.
 const COUNTS_FOR: Duration = Duration::from_secs(10);
-/// The time in which the client wants to serve the requests that wait already.
-const HORIZON: Duration = Duration::from_secs(2);
-
-/// A late login that is still tolerable admits one more for so many requests that the client's
-/// connections have failed to serve. A login with TLS costs about as much as this many locks.
-const REQUESTS_PER_LOGIN: usize = 8;
+/// A login with TLS costs about as much as this many locks.
+const LOCKS_PER_LOGIN: u64 = 8;
 
 /// Identifies a request. The lowest rank is served first.
 pub type Rank = (u64, u64);
@@ -37,17 +31,43 @@ pub struct Admission {
     at: Instant,
     rank: Rank,
     flow: Flow,
-    /// Whether the login begins alone, at a server that is known to answer. Its time then shows how
-    /// slow the server is without this client's other logins.
-    is_sample: bool,
+    /// The latest answer before this admission.
+    after: Option<Answer>,
 }
 
-/// How many requests have entered the queue so far, and how many of them were given a connection
-/// that had just served another one.
+/// How many requests have entered the queue so far, how many of them were given a connection that
+/// had just served another one, and how many logins were admitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Flow {
-    entered: usize,
-    served: usize,
+    entered: u64,
+    served: u64,
+    admitted: u64,
+}
+
+impl Flow {
+    fn since(self, before: Self) -> Self {
+        Self {
+            entered: self.entered - before.entered,
+            served: self.served - before.served,
+            admitted: self.admitted - before.admitted,
+        }
+    }
+}
+
+/// A login that the server has answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Answer {
+    took: Duration,
+    /// Redis numbers its connections in order, so two ids show how many logins of all its clients
+    /// came between them. If the server tells no id, this counts only the client's own logins.
+    number: u64,
+}
+
+impl Answer {
+    fn logins_since(self, before: Self) -> u64 {
+        // A server that has restarted numbers its connections from the beginning.
+        self.number.checked_sub(before.number).unwrap_or(self.number)
+    }
 }
 
 /// What a request that needs a connection has to do.
@@ -59,33 +79,6 @@ pub enum QueueAnswer<C> {
     LogIn(Admission),
     /// Ask again after being woken, or at this time.
     Wait(Option<Instant>),
-}
-
-/// What has become of an [`Admission`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LoginOutcome {
-    /// The server has accepted the login after this time, or has rejected it for good.
-    Answered(Duration),
-    /// No connection was established, so the server has had no work.
-    Refused,
-    /// The connection has broken, has timed out, or was turned away for the moment.
-    Failed,
-    /// The request has given up and closed the connection. The server may still work on the login.
-    Abandoned,
-    /// The request has opened no connection.
-    Unused,
-}
-
-impl LoginOutcome {
-    /// The outcome of a login whose connection has ended with this error, after this time.
-    pub fn of_end(error: &Error, was_abandoned: bool, took: Duration) -> Self {
-        match error.status() {
-            _ if was_abandoned => Self::Abandoned,
-            Status::Refused | Status::Unreachable => Self::Refused,
-            _ if error.is_retryable() => Self::Failed,
-            _ => Self::Answered(took),
-        }
-    }
 }
 
 /// Why a connection is free for another request.
@@ -115,12 +108,10 @@ pub struct LoginQueue<W, C> {
     /// The logins that are unfinished or were late, since the latest one that succeeded in time.
     logins: BTreeSet<Admission>,
     latest: Admission,
-    /// Whether the server has answered a login since the `latest` admission.
-    has_answered: bool,
-    /// When a login last admitted two more, unless a later one has not.
-    grew_at: Option<Instant>,
-    /// When a request last gave up while it waited.
-    gave_up_at: Option<Instant>,
+    latest_answer: Option<Answer>,
+    /// Set if the latest answer has shown that the server can take more logins. That is outdated once
+    /// the next answer is overdue.
+    has_room_until: Option<Instant>,
     waiting: BTreeMap<Rank, W>,
     /// When the queue last ceased to be empty.
     formed_at: Instant,
@@ -140,11 +131,10 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 at: now,
                 rank: Rank::default(),
                 flow: Flow::default(),
-                is_sample: false,
+                after: None,
             },
-            has_answered: false,
-            grew_at: None,
-            gave_up_at: None,
+            latest_answer: None,
+            has_room_until: None,
             waiting: BTreeMap::new(),
             formed_at: now,
             flow: Flow::default(),
@@ -169,7 +159,6 @@ impl<W: Clone, C> LoginQueue<W, C> {
         }
         if self.waiting.is_empty() {
             if !self.has_many_late(now) || Mutant::NeverQueueLogins.is_on() {
-                self.times.rises = 0;
                 return QueueAnswer::LogIn(self.admit(rank, now));
             }
             self.formed_at = now;
@@ -177,9 +166,8 @@ impl<W: Clone, C> LoginQueue<W, C> {
         if self.waiting.insert(rank, waiter.clone()).is_none() {
             self.flow.entered += 1;
         }
-        let Flow { entered, served } = self.flow_since(self.latest, now);
-        let copes = served * 4 > entered * 3 && !self.has_lost_request_since(self.latest);
-        let interval = if copes { PROBE_INTERVAL } else { TOLERABLE_DELAY };
+        let flow = self.flow.since(self.latest.flow);
+        let interval = if flow.served > flow.entered { PROBE_INTERVAL } else { TOLERABLE_DELAY };
         if self.latest.at + interval <= now {
             self.admit_waiters(1, now);
         }
@@ -192,7 +180,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// Admits a request that would otherwise have to give up, if the server keeps up with the
     /// logins. The queue is then long only because of a burst, and the request can still succeed.
     pub fn admit_urgent(&mut self, rank: Rank, now: Instant) {
-        if self.grew_at.is_some_and(|at| now < at + TOLERABLE_DELAY) && self.remove(rank) {
+        if self.has_room_until.is_some_and(|until| now < until) && self.remove(rank) {
             let admission = self.admit(rank, now);
             self.answers.insert(rank, QueueAnswer::LogIn(admission));
         }
@@ -200,9 +188,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     /// Removes a request. Returns a connection that it was given and has not fetched.
     pub fn leave(&mut self, rank: Rank, now: Instant) -> Option<C> {
-        if self.remove(rank) {
-            self.gave_up_at = Some(now);
-        }
+        self.remove(rank);
         match self.answers.remove(&rank)? {
             QueueAnswer::Reuse(connection) => return Some(connection),
             QueueAnswer::LogIn(admission) => self.end_login(admission, LoginOutcome::Unused, now),
@@ -214,7 +200,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// Gives an unused connection to the first request in the queue. Returns it if nobody waits.
     pub fn offer(&mut self, connection: C, last_use: LastUse) -> Option<C> {
         let Some((rank, waiter)) = self.waiting.pop_first() else { return Some(connection) };
-        self.flow.served += usize::from(last_use == LastUse::Served);
+        self.flow.served += u64::from(last_use == LastUse::Served);
         self.answers.insert(rank, QueueAnswer::Reuse(connection));
         self.woken.push(waiter);
         None
@@ -235,7 +221,10 @@ impl<W: Clone, C> LoginQueue<W, C> {
     pub fn end_login(&mut self, login: Admission, outcome: LoginOutcome, now: Instant) {
         let is_quick = !self.times.is_late(now - login.at);
         let more = match outcome {
-            LoginOutcome::Answered(took) => self.note_answer(login, took, now),
+            LoginOutcome::Answered { took, client_id } => {
+                let number = client_id.unwrap_or(login.flow.admitted);
+                if self.note_answer(login, Answer { took, number }, now) { 2 } else { 0 }
+            }
             // All requests should soon learn of a server that is down.
             LoginOutcome::Refused | LoginOutcome::Failed if is_quick => self.replace(login, 2),
             LoginOutcome::Refused | LoginOutcome::Unused => self.replace(login, 1),
@@ -266,44 +255,33 @@ impl<W: Clone, C> LoginQueue<W, C> {
         count
     }
 
-    /// Returns how many further logins to admit.
-    fn note_answer(&mut self, login: Admission, took: Duration, now: Instant) -> usize {
-        self.has_answered = true;
+    /// Returns whether to admit two more logins.
+    fn note_answer(&mut self, login: Admission, answer: Answer, now: Instant) -> bool {
+        let (took, flow) = (answer.took, self.flow.since(login.flow));
+        self.latest_answer = Some(answer);
         self.times.note_login(took);
-        let Flow { entered, served } = self.flow_since(login, now);
-        let is_too_careful = self.has_lost_request_since(login) && self.times.is_tolerable(took);
-        if served * 2 > entered && !is_too_careful {
-            // The client copes with the connections that it has, so it does not risk a higher time.
-            self.times.forget_samples();
-        } else if login.is_sample && self.times.is_late(took) {
-            self.times.note_late_sample(took);
+        let is_undisturbed = |before: &Answer| {
+            let others = answer.logins_since(*before).saturating_add(flow.served / LOCKS_PER_LOGIN);
+            !self.times.could_delay(others, took)
+        };
+        let before = login.after.filter(is_undisturbed);
+        // While releases serve most of the queue, each login takes the server's time from them.
+        let is_starved = flow.served * 2 <= flow.entered;
+        // One slow login may have met a stall. If the one before was slow too, the server has moved
+        // away behind a proxy, is slow to authenticate, or works on other clients' long commands.
+        if let Some(before) = before.filter(|_| is_starved) {
+            self.times.expect(took.min(before.took));
         }
-        self.grew_at = None;
-        if !self.times.is_late(took) {
+        let is_in_time = !self.times.is_late(took);
+        if is_in_time {
             // A server works through its backlog in order. So an earlier login that is still
             // unfinished has met another problem, such as a lost packet.
             self.forget_logins(|other| *other <= login);
-        } else if !self.times.is_tolerable(took) {
-            return 0;
-        } else if served > 0 {
-            // Releases serve the queue too, and each login takes the server's time from them.
-            let Flow { entered, served } = self.flow_since(self.latest, now);
-            return entered.saturating_sub(served) / REQUESTS_PER_LOGIN;
         }
-        self.grew_at = Some(now);
-        2
-    }
-
-    /// What has happened since this admission. The waiting requests count as if they entered
-    /// over the [`HORIZON`], because they have to be served even if no further one comes.
-    fn flow_since(&self, since: Admission, now: Instant) -> Flow {
-        let backlog = self.waiting.len() as f64 * (now - since.at).div_duration_f64(HORIZON);
-        let entered = (self.flow.entered - since.flow.entered).max(backlog as usize);
-        Flow { entered, served: self.flow.served - since.flow.served }
-    }
-
-    fn has_lost_request_since(&self, since: Admission) -> bool {
-        self.gave_up_at.is_some_and(|at| at > since.at)
+        let is_only_way = flow.served == 0 && self.times.is_tolerable(took);
+        let has_room = is_in_time || is_only_way || before.is_some();
+        self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
+        has_room && (is_in_time || is_starved)
     }
 
     fn has_many_late(&self, now: Instant) -> bool {
@@ -319,9 +297,8 @@ impl<W: Clone, C> LoginQueue<W, C> {
     }
 
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
-        let is_sample = self.latest.at + TOLERABLE_DELAY <= now && self.has_answered;
-        self.latest = Admission { at: now, rank, flow: self.flow, is_sample };
-        self.has_answered = false;
+        self.flow.admitted += 1;
+        self.latest = Admission { at: now, rank, flow: self.flow, after: self.latest_answer };
         self.logins.insert(self.latest);
         self.latest
     }

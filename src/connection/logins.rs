@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::driver::Connection;
 use super::idle_connections::IdleConnections;
-use super::login_queue::{Admission, LastUse, LoginOutcome, LoginQueue, QueueAnswer, Rank};
+use super::login_queue::{Admission, LastUse, LoginQueue, QueueAnswer, Rank};
+use super::session::LoginOutcome;
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
 use crate::redis::transport::{Address, Stream};
@@ -166,8 +167,11 @@ impl QueueEntry {
         self.connection.take_if(|connection| is_usable(connection))
     }
 
+    /// Takes the admission for a connection that is opened now.
     pub(super) fn take_login(&mut self) -> Option<PendingLogin> {
-        self.login.take()
+        let mut login = self.login.take()?;
+        login.begun = Instant::now();
+        Some(login)
     }
 }
 

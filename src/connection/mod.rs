@@ -32,6 +32,6 @@ pub(crate) use driver::caller::{Joiner, ReplyReader, Service, ServingThread};
 pub(crate) use driver::{Connection, SUSPENDED_AFTER};
 pub use login_queue::LastUse;
 #[cfg(feature = "simulation")]
-pub use login_queue::{Admission, LoginOutcome, LoginQueue, QueueAnswer, Rank};
+pub use login_queue::{Admission, LoginQueue, QueueAnswer, Rank};
 pub(crate) use logins::{ConnectionWaiter, MustWait, QueueEntry};
 pub(crate) use pool::{NewConnection, Pool};

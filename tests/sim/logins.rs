@@ -140,18 +140,14 @@ impl World {
         let (now, has_proxy) = (self.instant(host), self.setup.has_local_proxy);
         let Some(place) = &mut self.hosts[host].lines[line] else { return };
         let Some(login) = &mut place.login else { return };
-        let outcome = match place.session.end_of_login(now - login.opened) {
-            _ if place.session.is_logged_in() => LoginOutcome::Answered(now - login.opened),
-            Some(outcome) => outcome,
-            None => {
-                if let Some(took) = self.network[place.conn].handshake
-                    && !std::mem::replace(&mut login.has_handshake, true)
-                {
-                    let round_trip = if has_proxy { Duration::ZERO } else { span(took) };
-                    self.with_logins(host, |logins, now| logins.note_handshake(round_trip, now));
-                }
-                return;
+        let Some(outcome) = place.session.login_outcome(now - login.opened) else {
+            if let Some(took) = self.network[place.conn].handshake
+                && !std::mem::replace(&mut login.has_handshake, true)
+            {
+                let round_trip = if has_proxy { Duration::ZERO } else { span(took) };
+                self.with_logins(host, |logins, now| logins.note_handshake(round_trip, now));
             }
+            return;
         };
         let admission = login.admission;
         place.login = None;

@@ -104,12 +104,15 @@ fn a_service_recovers_from_a_stall_and_from_a_restart() {
 }
 
 #[test]
-fn without_the_login_queue_a_service_collapses() {
-    for fault in [Fault::Stall, Fault::Restart] {
-        let mutant = Some(Mutant::NeverQueueLogins);
-        let Recovery { grants, connections, .. } = recovery(1, fault, PATIENCES[0], 1, mutant);
-        assert!(grants < RATE / 2, "{fault:?}: {grants} grants");
-        assert!(connections > 2 * RATE as usize, "{fault:?}: {connections} connections");
+fn a_fleet_collapses_without_the_login_queue_or_if_it_takes_its_overload_for_a_slow_server() {
+    for mutant in [Mutant::NeverQueueLogins, Mutant::IgnoreOtherLogins] {
+        for fault in [Fault::Stall, Fault::Restart] {
+            let Recovery { grants, connections, .. } =
+                recovery(1, fault, PATIENCES[0], 5, Some(mutant));
+            let case = format!("{mutant:?}, {fault:?}");
+            assert!(grants < RATE / 2, "{case}: {grants} grants");
+            assert!(connections > 2 * RATE as usize, "{case}: {connections} connections");
+        }
     }
 }
 
@@ -148,13 +151,10 @@ fn no_request_fails_because_a_server_on_a_direct_connection_moves_away() {
 
 #[test]
 fn a_client_behind_a_proxy_adapts_to_a_server_that_moves_away() {
-    for round_trip in [30, 100, 200] {
-        assert_eq!(
-            failures_after_move(Wait::Once, round_trip * MS, true),
-            [0; 8],
-            "{round_trip} ms"
-        );
-        let failures = failures_after_move(Wait::For(span(50 * MS)), round_trip * MS, true);
-        assert_eq!(failures[5..], [0; 3], "{round_trip} ms");
+    let short = Wait::For(span(50 * MS));
+    for (wait, round_trip) in [(short, 30), (short, 100), (Wait::Once, 200), (Wait::Once, 600)] {
+        assert_eq!(failures_after_move(wait, round_trip * MS, true), [0; 8], "{round_trip} ms");
     }
+    // These acquires give up before the first slow login is answered.
+    assert_eq!(failures_after_move(short, 200 * MS, true)[1..], [0; 7]);
 }

@@ -11,12 +11,15 @@ struct Scene {
     queue: LoginQueue<u64, u64>,
     now: Instant,
     requests: u64,
+    client_id: u64,
+    /// How many logins of other clients the server accepts before each of ours.
+    rivals: u64,
 }
 
 impl Scene {
     fn cold() -> Self {
         let now = Instant::now();
-        Self { queue: LoginQueue::new(now), now, requests: 0 }
+        Self { queue: LoginQueue::new(now), now, requests: 0, client_id: 0, rivals: 1_000 }
     }
 
     fn warm(login_time: Duration) -> Self {
@@ -67,7 +70,12 @@ impl Scene {
 
     fn finish_after(&mut self, took: Duration, logins: &[Admission]) -> Vec<Admission> {
         self.now = self.now.max(logins[0].at + took);
-        self.end(logins, LoginOutcome::Answered(took))
+        for login in logins {
+            self.client_id += self.rivals + 1;
+            let outcome = LoginOutcome::Answered { took, client_id: Some(self.client_id) };
+            self.queue.end_login(*login, outcome, self.now);
+        }
+        self.fetch()
     }
 
     /// Lets the last request look at the queue after this time.
@@ -121,7 +129,7 @@ fn connections_and_admissions_go_to_the_oldest_request() {
     assert_eq!(scene.queue.take_woken(), [10]);
     assert_eq!(scene.ask(10), QueueAnswer::Reuse(77));
     assert!(matches!(scene.ask(1), QueueAnswer::Wait(None)), "a retry keeps its rank");
-    let admitted = scene.end(&late[..1], LoginOutcome::Answered(FAST));
+    let admitted = scene.finish_after(FAST, &late[..1]);
     assert_eq!(Vec::from_iter(admitted.iter().map(|login| login.rank.0)), [1, 11]);
 }
 
@@ -139,29 +147,23 @@ fn logins_double_only_while_they_are_in_time() {
 
 #[test]
 fn tolerable_logins_double_only_if_no_release_serves_the_queue() {
-    for (releases, last_use, admitted) in [
-        (0, LastUse::Served, 2),
-        (160, LastUse::InVain, 2),
-        (160, LastUse::Served, 0),
-        (120, LastUse::Served, 5),
-    ] {
-        let (mut scene, late) = Scene::clogged(160);
+    for (releases, last_use, admitted) in
+        [(0, LastUse::Served, 2), (50, LastUse::InVain, 2), (1, LastUse::Served, 0)]
+    {
+        let (mut scene, late) = Scene::clogged(100);
         scene.release(releases, last_use);
-        scene.arrive(4);
         assert_eq!(scene.finish_after(ms(100), &late[..1]).len(), admitted, "{releases}");
     }
 }
 
 #[test]
-fn probes_are_rarer_while_releases_serve_the_queue() {
-    for (releases, probes) in [(0, 10), (20, 2)] {
-        let (mut scene, _) = Scene::clogged(2);
+fn probes_are_rarer_while_releases_shorten_the_queue() {
+    for (releases, probes) in [(1, 10), (2, 2)] {
+        let (mut scene, _) = Scene::clogged(100);
+        scene.probe_after(TOLERABLE_DELAY);
         let mut count = 0;
         for _ in 0..10 {
-            for _ in 0..releases {
-                scene.arrive(1);
-                scene.release(1, LastUse::Served);
-            }
+            scene.release(releases, LastUse::Served);
             scene.arrive(1);
             count += scene.probe_after(TOLERABLE_DELAY).len();
         }
@@ -248,47 +250,80 @@ fn an_urgent_request_goes_ahead_only_while_the_server_keeps_up() {
 }
 
 impl Scene {
-    /// Lets probes take these times, one after the other. Returns what the last one admits.
-    fn slow_probes(&mut self, times: &[u64], releases: u64) -> Vec<Admission> {
-        let mut admitted = Vec::new();
-        for took in times {
-            assert_eq!(admitted, []);
-            let probe = self.probe_after(PROBE_INTERVAL);
-            self.release(releases, LastUse::Served);
-            admitted = self.finish_after(ms(*took), &probe);
-        }
-        admitted
+    /// The logins of a client without rivals have taken 300 ms once. Returns those that follow.
+    fn after_slow_logins() -> (Self, Vec<Admission>) {
+        let (mut scene, late) = Self::clogged(1_000);
+        scene.rivals = 0;
+        let next = scene.finish_after(ms(300), &late);
+        assert_eq!(next.len(), 2 * MANY_LOGINS);
+        (scene, next)
+    }
+
+    fn expects_slow_logins(&self) -> bool {
+        !self.queue.times.is_late(ms(300))
     }
 }
 
 #[test]
-fn slow_probes_raise_the_expected_time_only_if_releases_do_not_serve_the_queue() {
-    for (releases, admitted) in [(0, 2), (60, 0)] {
-        let (mut scene, late) = Scene::clogged(400);
-        scene.finish_after(ms(500), &late);
-        assert_eq!(scene.slow_probes(&[300, 500, 250, 400], releases).len(), admitted);
+fn only_two_slow_logins_in_a_row_raise_the_expected_time() {
+    for (took, is_raised) in [(FAST, false), (ms(300), true)] {
+        let (mut scene, next) = Scene::after_slow_logins();
+        assert!(!scene.expects_slow_logins(), "the first may have met a stall");
+        assert_eq!(scene.finish_after(took, &next).len(), 4 * MANY_LOGINS);
+        assert_eq!(scene.expects_slow_logins(), is_raised);
     }
 }
 
 #[test]
-fn probes_that_meet_a_stall_do_not_raise_the_expected_time() {
-    let (mut scene, _) = Scene::clogged(100);
-    let probes = Vec::from_iter((0..20).flat_map(|_| scene.probe_after(TOLERABLE_DELAY)));
-    assert_eq!(probes.len(), 20);
-    assert_eq!(scene.finish_after(ms(5_000), &probes), []);
+fn a_login_that_others_may_have_delayed_neither_raises_the_expected_time_nor_admits_more() {
+    for (rivals, releases, is_undisturbed) in [(20, 0, true), (40, 0, false), (20, 160, false)] {
+        let (mut scene, next) = Scene::after_slow_logins();
+        scene.rivals = rivals;
+        scene.arrive(1_000);
+        scene.release(releases, LastUse::Served);
+        let admitted = scene.finish_after(ms(300), &next[..1]).len();
+        assert_eq!((admitted == 2, scene.expects_slow_logins()), (is_undisturbed, is_undisturbed));
+    }
 }
 
 #[test]
-fn a_raised_time_is_dropped_if_more_logins_are_slower_still_or_all_are_fast_again() {
-    for then in [ms(2_000), FAST] {
-        let (mut scene, late) = Scene::clogged(400);
-        scene.finish_after(ms(500), &late);
-        let mut logins = scene.slow_probes(&[500; 4], 0);
-        while logins.len() < MANY_LOGINS {
-            logins = scene.finish_after(ms(600), &logins);
-        }
-        assert!(!scene.queue.times.is_late(ms(500)));
-        scene.finish_after(then, &logins);
-        assert!(scene.queue.times.is_late(ms(500)));
+fn a_client_whose_releases_serve_most_of_the_queue_admits_only_urgent_requests() {
+    let (mut scene, next) = Scene::after_slow_logins();
+    scene.arrive(10);
+    scene.release(6, LastUse::Served);
+    assert_eq!(scene.finish_after(ms(300), &next[..1]), []);
+    assert!(!scene.expects_slow_logins());
+    scene.queue.admit_urgent((500, 0), scene.now);
+    assert_eq!(scene.admitted([500]).len(), 1);
+}
+
+#[test]
+fn one_fast_login_lowers_a_raised_time() {
+    let (mut scene, next) = Scene::after_slow_logins();
+    let next = scene.finish_after(ms(300), &next);
+    scene.rivals = 1_000;
+    scene.finish_after(FAST, &next[..1]);
+    assert!(!scene.expects_slow_logins());
+}
+
+#[test]
+fn without_ids_only_the_own_logins_count() {
+    let mut scene = Scene::cold();
+    let answer = |took| LoginOutcome::Answered { took, client_id: None };
+    let first = scene.arrive(1);
+    scene.end(&first, answer(FAST));
+    let late = scene.arrive(100);
+    scene.now += ms(300);
+    scene.arrive(1_000);
+    assert_eq!(scene.end(&late[..30], answer(ms(300))).len(), 60);
+    assert_eq!(scene.end(&late[40..], answer(ms(300))), []);
+}
+
+#[test]
+fn a_server_that_has_restarted_counts_its_connections_anew() {
+    for (client_id, admitted) in [(3, 2), (500, 0)] {
+        let (mut scene, late) = Scene::clogged(100);
+        (scene.client_id, scene.rivals) = (client_id, 0);
+        assert_eq!(scene.finish_after(ms(300), &late[..1]).len(), admitted);
     }
 }

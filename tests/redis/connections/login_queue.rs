@@ -117,8 +117,11 @@ fn with_a_pool_size_of_zero_no_connection_is_handed_over() {
 
 #[test]
 fn cancelled_acquires_leave_nothing_in_the_queue() {
-    let mut scene = Clogged::new(ClientOptions::new());
-    scene.waiters.clear();
+    let scene = Clogged::new(ClientOptions::new());
+    // Unlike a drop, this has ended the acquire when it returns.
+    for waiter in &scene.waiters {
+        waiter.abandon();
+    }
     // A leftover entry would take this connection, or one of the abandoned ones before it.
     scene.held.release().unwrap();
     scene.held.acquire(Wait::Once).unwrap();
