@@ -22,6 +22,8 @@ use crate::support::{die_with_parent, go};
 const RATE: u64 = 100;
 const LOGIN: Duration = Duration::from_millis(15);
 const OUTAGE: Duration = Duration::from_secs(1);
+/// A row needs a fifth of a core, and no service can recover while the machine lacks that.
+const ROWS_AT_ONCE: usize = 2;
 
 struct Row {
     name: &'static str,
@@ -151,11 +153,14 @@ fn services_whose_requests_keep_arriving_recover_from_a_disturbance() {
         die_with_parent(command.env("LD_LIBRARY_PATH", go::home().join("lib")));
         command
     };
-    scope(|scope| {
-        for row in ROWS.iter().filter(|row| !row.needs.is_some_and(skips_without)) {
-            let programs = [("C", in_c.command()), ("Go", in_go())];
-            let thread = Builder::new().name(row.name.to_owned());
-            thread.spawn_scoped(scope, move || play(row, programs)).unwrap();
-        }
-    });
+    let rows = Vec::from_iter(ROWS.iter().filter(|row| !row.needs.is_some_and(skips_without)));
+    for rows in rows.chunks(ROWS_AT_ONCE) {
+        scope(|scope| {
+            for row in rows {
+                let programs = [("C", in_c.command()), ("Go", in_go())];
+                let thread = Builder::new().name(row.name.to_owned());
+                thread.spawn_scoped(scope, move || play(row, programs)).unwrap();
+            }
+        });
+    }
 }
