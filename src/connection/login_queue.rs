@@ -8,13 +8,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use super::login_times::{LoginTimes, MANY_LOGINS, TOLERABLE_DELAY};
+use super::login_times::{LoginTimes, TOLERABLE_DELAY};
+use super::queue_flow::QueueFlow;
 use super::session::{LoginOutcome, Stopped};
 use crate::protocol::Mutant;
 
+/// So many logins are a pattern, and not an accident.
+const MANY_LOGINS: usize = 8;
+/// So few logins are never the cause of a delay. With RESP2, each login counts twice.
+const FEW_LOGINS: u64 = 4;
 /// While requests queue, one of them logs in at least this often, which is called a *probe*. The
-/// network may have lost the late logins, or another server may have become the master. Unless
-/// releases serve the queue faster than it grows, the interval is [`TOLERABLE_DELAY`].
+/// network may have lost the late logins, or another server may have become the master.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long a late login counts, from its beginning. This outlasts the default time limit of a
 /// login, or the queue would dissolve in front of a server that is many seconds behind.
@@ -30,44 +34,9 @@ pub type Rank = (u64, u64);
 pub struct Admission {
     at: Instant,
     rank: Rank,
-    flow: Flow,
-    /// The latest answer before this admission.
-    after: Option<Answer>,
-}
-
-/// How many requests have entered the queue so far, how many of them were given a connection that
-/// had just served another one, and how many logins were admitted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Flow {
-    entered: u64,
-    served: u64,
-    admitted: u64,
-}
-
-impl Flow {
-    fn since(self, before: Self) -> Self {
-        Self {
-            entered: self.entered - before.entered,
-            served: self.served - before.served,
-            admitted: self.admitted - before.admitted,
-        }
-    }
-}
-
-/// A login that the server has answered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Answer {
-    took: Duration,
-    /// Redis numbers its connections in order, so two ids show how many logins of all its clients
-    /// came between them. If the server tells no id, this counts only the client's own logins.
-    number: u64,
-}
-
-impl Answer {
-    fn logins_since(self, before: Self) -> u64 {
-        // A server that has restarted numbers its connections from the beginning.
-        self.number.checked_sub(before.number).unwrap_or(self.number)
-    }
+    flow: QueueFlow,
+    /// The id of the connection that had logged in last.
+    after_id: Option<u64>,
 }
 
 /// What a request that needs a connection has to do.
@@ -108,14 +77,17 @@ pub struct LoginQueue<W, C> {
     /// The logins that are unfinished or were late, since the latest one that succeeded in time.
     logins: BTreeSet<Admission>,
     latest: Admission,
-    latest_answer: Option<Answer>,
+    /// The id of the connection that has logged in last.
+    latest_id: Option<u64>,
+    /// How long the latest login has taken to be answered or to time out.
+    latest_time: Duration,
     /// Set if the latest answer has shown that the server can take more logins. That is outdated once
     /// the next answer is overdue.
     has_room_until: Option<Instant>,
     waiting: BTreeMap<Rank, W>,
     /// When the queue last ceased to be empty.
     formed_at: Instant,
-    flow: Flow,
+    flow: QueueFlow,
     /// The answers for requests that were woken, and have not asked again yet.
     answers: BTreeMap<Rank, QueueAnswer<C>>,
     woken: Vec<W>,
@@ -130,14 +102,15 @@ impl<W: Clone, C> LoginQueue<W, C> {
             latest: Admission {
                 at: now,
                 rank: Rank::default(),
-                flow: Flow::default(),
-                after: None,
+                flow: QueueFlow::default(),
+                after_id: None,
             },
-            latest_answer: None,
+            latest_id: None,
+            latest_time: Duration::ZERO,
             has_room_until: None,
             waiting: BTreeMap::new(),
             formed_at: now,
-            flow: Flow::default(),
+            flow: QueueFlow::default(),
             answers: BTreeMap::new(),
             woken: Vec::new(),
         }
@@ -158,6 +131,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             return answer;
         }
         if self.waiting.is_empty() {
+            self.times.slow_spell = None;
             if !self.has_many_late(now) || Mutant::NeverQueueLogins.is_on() {
                 return QueueAnswer::LogIn(self.admit(rank, now));
             }
@@ -166,9 +140,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
         if self.waiting.insert(rank, waiter.clone()).is_none() {
             self.flow.entered += 1;
         }
-        let flow = self.flow.since(self.latest.flow);
-        let interval = if flow.served > flow.entered { PROBE_INTERVAL } else { TOLERABLE_DELAY };
-        if self.latest.at + interval <= now {
+        if self.latest.at + self.probe_interval() <= now {
             self.admit_waiters(1, now);
         }
         // The request that is served last keeps the time of the probes for all, so that the queue
@@ -222,14 +194,17 @@ impl<W: Clone, C> LoginQueue<W, C> {
         let is_quick = !self.times.is_late(now - login.at);
         let more = match outcome {
             LoginOutcome::Answered { took, client_id } => {
-                let number = client_id.unwrap_or(login.flow.admitted);
-                if self.note_answer(login, Answer { took, number }, now) { 2 } else { 0 }
+                self.note_answer(login, took, client_id, now)
             }
             // All requests should soon learn of a server that is down.
             LoginOutcome::Refused | LoginOutcome::Failed if is_quick => self.replace(login, 2),
             LoginOutcome::Refused | LoginOutcome::Unused => self.replace(login, 1),
             // Each replacement could end in the same way, and add to the server's backlog for ever.
-            LoginOutcome::Failed | LoginOutcome::Abandoned => 0,
+            LoginOutcome::Abandoned => 0,
+            LoginOutcome::Failed => {
+                self.latest_time = now - login.at;
+                0
+            }
         };
         self.admit_waiters(more, now);
     }
@@ -255,33 +230,50 @@ impl<W: Clone, C> LoginQueue<W, C> {
         count
     }
 
-    /// Returns whether to admit two more logins.
-    fn note_answer(&mut self, login: Admission, answer: Answer, now: Instant) -> bool {
-        let (took, flow) = (answer.took, self.flow.since(login.flow));
-        self.latest_answer = Some(answer);
-        self.times.note_login(took);
-        let is_undisturbed = |before: &Answer| {
-            let others = answer.logins_since(*before).saturating_add(flow.served / LOCKS_PER_LOGIN);
-            !self.times.could_delay(others, took)
-        };
-        let before = login.after.filter(is_undisturbed);
-        // While releases serve most of the queue, each login takes the server's time from them.
-        let is_starved = flow.served * 2 <= flow.entered;
-        // One slow login may have met a stall. If the one before was slow too, the server has moved
-        // away behind a proxy, is slow to authenticate, or works on other clients' long commands.
-        if let Some(before) = before.filter(|_| is_starved) {
-            self.times.expect(took.min(before.took));
+    fn probe_interval(&self) -> Duration {
+        if self.flow.since(self.latest.flow).catches_up() {
+            return PROBE_INTERVAL;
         }
-        let is_in_time = !self.times.is_late(took);
-        if is_in_time {
+        // The probes of a large fleet could overload a server, unless they slow down with it.
+        (self.latest_time * 4).clamp(TOLERABLE_DELAY, PROBE_INTERVAL)
+    }
+
+    /// Returns how many further logins to admit.
+    fn note_answer(
+        &mut self,
+        login: Admission,
+        took: Duration,
+        id: Option<u64>,
+        now: Instant,
+    ) -> usize {
+        (self.latest_id, self.latest_time) = (id, took);
+        self.times.note_login(took, now);
+        let flow = self.flow.since(login.flow);
+        let ahead = logins_between(login.after_id, id).unwrap_or(u64::MAX);
+        let is_undisturbed = ahead.saturating_add(flow.served / LOCKS_PER_LOGIN) <= FEW_LOGINS
+            || Mutant::IgnoreOtherLogins.is_on();
+        // While releases serve most of the queue, each login takes the server's time from them.
+        let is_needed = is_undisturbed && flow.is_starved();
+        let is_only_way = flow.served == 0 && self.times.is_tolerable(took);
+        let more = if !self.times.is_late(took) {
             // A server works through its backlog in order. So an earlier login that is still
             // unfinished has met another problem, such as a lost packet.
             self.forget_logins(|other| *other <= login);
-        }
-        let is_only_way = flow.served == 0 && self.times.is_tolerable(took);
-        let has_room = is_in_time || is_only_way || before.is_some();
-        self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
-        has_room && (is_in_time || is_starved)
+            self.times.slow_spell = None;
+            2
+        } else if is_only_way && !is_needed {
+            self.times.slow_spell = None;
+            2
+        } else if self.times.extend_slow_spell(took, is_needed, self.flow, now) {
+            // The client needs as many logins at a time as requests arrive during one.
+            let share = self.times.expected().div_duration_f64(took).min(1.0);
+            MANY_LOGINS.max((flow.entered.saturating_sub(flow.served) as f64 * share) as usize)
+        } else {
+            let was_overtaken = took < COUNTS_FOR && !self.logins.contains(&login);
+            if is_needed || was_overtaken { 2 } else { 0 }
+        };
+        self.has_room_until = (more > 0 || is_undisturbed).then(|| now + took + TOLERABLE_DELAY);
+        more
     }
 
     fn has_many_late(&self, now: Instant) -> bool {
@@ -297,8 +289,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
     }
 
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
-        self.flow.admitted += 1;
-        self.latest = Admission { at: now, rank, flow: self.flow, after: self.latest_answer };
+        self.latest = Admission { at: now, rank, flow: self.flow, after_id: self.latest_id };
         self.logins.insert(self.latest);
         self.latest
     }
@@ -326,6 +317,12 @@ impl<W: Clone, C> LoginQueue<W, C> {
         }
         was_waiting
     }
+}
+
+/// Redis numbers its connections in order, so two ids show how many logins of all its clients came
+/// between them. After a restart, it numbers them from the beginning.
+fn logins_between(earlier: Option<u64>, later: Option<u64>) -> Option<u64> {
+    later?.checked_sub(earlier?).or(later)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::driver::Connection;
 use super::idle_connections::IdleConnections;
 use super::login_queue::{Admission, LastUse, LoginQueue, QueueAnswer, Rank};
-use super::session::LoginOutcome;
+use super::session::{LoginOutcome, Session};
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
 use crate::redis::transport::{Address, Stream};
@@ -133,6 +133,7 @@ impl QueueEntry {
                     address: self.address.clone(),
                     admission: Some(admission),
                     begun: Instant::now(),
+                    outcome: None,
                     has_handshake: false,
                     has_queued: self.has_queued,
                 });
@@ -198,13 +199,20 @@ pub(super) struct PendingLogin {
     address: Address,
     /// `None` once nothing is left to report.
     admission: Option<Admission>,
-    pub(super) begun: Instant,
+    begun: Instant,
+    outcome: Option<LoginOutcome>,
     has_handshake: bool,
     /// Whether the request had to wait for its admission.
     pub(super) has_queued: bool,
 }
 
 impl PendingLogin {
+    /// Returns the first outcome that the session has shown, and remembers it.
+    pub(super) fn outcome_in(&mut self, session: &Session<Stream>) -> Option<LoginOutcome> {
+        self.outcome = self.outcome.or_else(|| session.login_outcome(self.begun.elapsed()));
+        self.outcome
+    }
+
     /// Reports the round trip of the TCP handshake, once.
     pub(super) fn note_handshake(&mut self, stream: &Stream) -> Woken {
         let is_first = !std::mem::replace(&mut self.has_handshake, true);

@@ -21,6 +21,7 @@ mod network_path;
 mod orphans;
 mod pool;
 mod pooled_blocking;
+mod queue_flow;
 mod quit;
 pub(crate) mod session;
 mod shared_connections;

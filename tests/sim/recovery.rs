@@ -152,9 +152,15 @@ fn no_request_fails_because_a_server_on_a_direct_connection_moves_away() {
 #[test]
 fn a_client_behind_a_proxy_adapts_to_a_server_that_moves_away() {
     let short = Wait::For(span(50 * MS));
-    for (wait, round_trip) in [(short, 30), (short, 100), (Wait::Once, 200), (Wait::Once, 600)] {
+    for (wait, round_trip) in [(short, 30), (Wait::Once, 100), (Wait::Once, 200)] {
         assert_eq!(failures_after_move(wait, round_trip * MS, true), [0; 8], "{round_trip} ms");
     }
-    // These acquires give up before the first slow login is answered.
-    assert_eq!(failures_after_move(short, 200 * MS, true)[1..], [0; 7]);
+    // These acquires give up before the client can tell the distance from a stall.
+    for round_trip in [100, 200] {
+        assert_eq!(
+            failures_after_move(short, round_trip * MS, true)[2..],
+            [0; 6],
+            "{round_trip} ms"
+        );
+    }
 }

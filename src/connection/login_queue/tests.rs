@@ -254,8 +254,17 @@ impl Scene {
     fn after_slow_logins() -> (Self, Vec<Admission>) {
         let (mut scene, late) = Self::clogged(1_000);
         scene.rivals = 0;
-        let next = scene.finish_after(ms(300), &late);
-        assert_eq!(next.len(), 2 * MANY_LOGINS);
+        let next = scene.finish_after(ms(300), &late[..2]);
+        assert_eq!(next.len(), 4);
+        (scene, next)
+    }
+
+    /// The client expects logins of 300 ms. Returns some that are under way.
+    fn raised() -> (Self, Vec<Admission>) {
+        let (mut scene, next) = Self::after_slow_logins();
+        let next = scene.finish_after(ms(300), &next[..1]);
+        assert_eq!((next.len(), scene.expects_slow_logins()), (MANY_LOGINS, true));
+        scene.rivals = 1_000;
         (scene, next)
     }
 
@@ -265,24 +274,21 @@ impl Scene {
 }
 
 #[test]
-fn only_two_slow_logins_in_a_row_raise_the_expected_time() {
-    for (took, is_raised) in [(FAST, false), (ms(300), true)] {
-        let (mut scene, next) = Scene::after_slow_logins();
-        assert!(!scene.expects_slow_logins(), "the first may have met a stall");
-        assert_eq!(scene.finish_after(took, &next).len(), 4 * MANY_LOGINS);
-        assert_eq!(scene.expects_slow_logins(), is_raised);
-    }
+fn slow_logins_that_may_have_met_one_stall_raise_nothing() {
+    let (mut scene, next) = Scene::after_slow_logins();
+    assert_eq!(scene.finish_after(FAST, &next[..1]).len(), 2);
+    assert!(!scene.expects_slow_logins());
 }
 
 #[test]
 fn a_login_that_others_may_have_delayed_neither_raises_the_expected_time_nor_admits_more() {
-    for (rivals, releases, is_undisturbed) in [(20, 0, true), (40, 0, false), (20, 160, false)] {
+    for (rivals, releases, admitted) in [(2, 0, 100), (3, 0, 0), (2, 8, 0)] {
         let (mut scene, next) = Scene::after_slow_logins();
         scene.rivals = rivals;
-        scene.arrive(1_000);
+        scene.arrive(100);
         scene.release(releases, LastUse::Served);
-        let admitted = scene.finish_after(ms(300), &next[..1]).len();
-        assert_eq!((admitted == 2, scene.expects_slow_logins()), (is_undisturbed, is_undisturbed));
+        assert_eq!(scene.finish_after(ms(300), &next[..1]).len(), admitted);
+        assert_eq!(scene.expects_slow_logins(), admitted > 0);
     }
 }
 
@@ -298,32 +304,74 @@ fn a_client_whose_releases_serve_most_of_the_queue_admits_only_urgent_requests()
 }
 
 #[test]
-fn one_fast_login_lowers_a_raised_time() {
-    let (mut scene, next) = Scene::after_slow_logins();
-    let next = scene.finish_after(ms(300), &next);
-    scene.rivals = 1_000;
+fn beside_rivals_only_a_lasting_shortage_raises_the_expected_time() {
+    for (backlog, then, releases, rises) in [
+        (300, 300, 80, true),
+        (300, 300, 90, false),
+        (300, 200, 0, false),
+        (300, 1_000, 0, false),
+        (900, 900, 0, false),
+    ] {
+        let (mut scene, late) = Scene::clogged(100);
+        assert_eq!(scene.finish_after(ms(backlog), &late), []);
+        scene.arrive(100);
+        scene.release(releases, LastUse::Served);
+        let probe = scene.probe_after(PROBE_INTERVAL);
+        scene.finish_after(ms(then), &probe);
+        assert_eq!(scene.queue.times.expected() > FAST, rises, "{backlog}, {then}, {releases}");
+    }
+}
+
+#[test]
+fn the_late_logins_of_two_separate_stalls_raise_nothing() {
+    let (mut scene, late) = Scene::clogged(1);
+    scene.finish_after(ms(300), &late);
+    scene.release(1, LastUse::Served);
+    scene.now += ms(2_000);
+    let probe = scene.arrive(100);
+    assert_eq!(scene.finish_after(ms(300), &probe), []);
+    assert!(!scene.expects_slow_logins());
+}
+
+#[test]
+fn probes_are_rarer_at_a_server_that_answers_slowly() {
+    let (mut scene, late) = Scene::clogged(100);
+    scene.finish_after(ms(300), &late);
+    assert_eq!(scene.probe_after(ms(600)), []);
+    assert_eq!(scene.probe_after(ms(100)).len(), 1);
+}
+
+#[test]
+fn a_raised_time_is_dropped_if_more_logins_are_much_slower() {
+    for (took, stays) in [(800, true), (1_000, false)] {
+        let (mut scene, next) = Scene::raised();
+        scene.finish_after(ms(took), &next[..1]);
+        assert_eq!(scene.expects_slow_logins(), stays);
+    }
+}
+
+#[test]
+fn a_raised_time_is_dropped_only_once_logins_have_been_fast_for_a_while() {
+    let (mut scene, next) = Scene::raised();
+    let next = scene.finish_after(FAST, &next);
+    assert!(scene.expects_slow_logins());
+    scene.now += ms(1_000);
     scene.finish_after(FAST, &next[..1]);
     assert!(!scene.expects_slow_logins());
 }
 
 #[test]
-fn without_ids_only_the_own_logins_count() {
-    let mut scene = Scene::cold();
-    let answer = |took| LoginOutcome::Answered { took, client_id: None };
-    let first = scene.arrive(1);
-    scene.end(&first, answer(FAST));
-    let late = scene.arrive(100);
-    scene.now += ms(300);
-    scene.arrive(1_000);
-    assert_eq!(scene.end(&late[..30], answer(ms(300))).len(), 60);
-    assert_eq!(scene.end(&late[40..], answer(ms(300))), []);
+fn a_late_login_that_a_punctual_one_has_overtaken_is_no_sign_of_a_backlog() {
+    let (mut scene, late) = Scene::clogged(100);
+    let probe = scene.probe_after(TOLERABLE_DELAY);
+    scene.finish_after(FAST, &probe);
+    assert_eq!(scene.finish_after(ms(300), &late[..1]).len(), 2);
 }
 
 #[test]
-fn a_server_that_has_restarted_counts_its_connections_anew() {
-    for (client_id, admitted) in [(3, 2), (500, 0)] {
-        let (mut scene, late) = Scene::clogged(100);
-        (scene.client_id, scene.rivals) = (client_id, 0);
-        assert_eq!(scene.finish_after(ms(300), &late[..1]).len(), admitted);
-    }
+fn ids_count_the_logins_between_two_connections() {
+    assert_eq!(logins_between(Some(500), Some(503)), Some(3));
+    assert_eq!(logins_between(Some(500), Some(7)), Some(7), "the server has restarted");
+    assert_eq!(logins_between(None, Some(7)), None);
+    assert_eq!(logins_between(Some(7), None), None);
 }

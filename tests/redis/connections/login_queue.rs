@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread::sleep;
 
 use log::Level;
 use portalock::{Client, ClientOptions, Error, Lock, LockOptions, Status, Wait};
@@ -113,6 +114,36 @@ fn with_a_pool_size_of_zero_no_connection_is_handed_over() {
     scene.held.release().unwrap();
     assert!(!wait_until(ms(500), || scene.granted() > 0));
     scene.admit_logins();
+}
+
+#[test]
+fn a_client_without_a_pool_adapts_to_logins_that_stay_slow() {
+    let (server, is_slow) = (Server::start(), Arc::new(AtomicBool::new(false)));
+    let (slows, mut is_first) = (is_slow.clone(), true);
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() && std::mem::take(&mut is_first) && slows.load(SeqCst) {
+            sleep(ms(400));
+        }
+    });
+    let mut options = ClientOptions::new();
+    options.pool_size(0).unwrap();
+    let client = Client::new(&proxy.url(), options).unwrap();
+    lock(&client, "first").acquire(Wait::Once).unwrap();
+    is_slow.store(true, SeqCst);
+    let mut requests = Vec::new();
+    let mut arrive = |timeout| {
+        let request = lock(&client, &format!("job{}", requests.len()));
+        request.start_acquire(None, wait(timeout), Some(Box::new(|_| {}))).unwrap();
+        requests.push(request);
+        sleep(ms(20));
+        client.stats().unwrap().acquires
+    };
+    // These give up before their logins are answered, so the connections close with the answer.
+    for _ in 0..100 {
+        arrive(1);
+    }
+    let before = client.stats().unwrap().acquires;
+    assert!(wait_until(LONG, || arrive(600) > before + 50));
 }
 
 #[test]

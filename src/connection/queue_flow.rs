@@ -1,0 +1,31 @@
+//! Measures whether the connections that a client already has keep up with its login queue.
+
+/// How many requests have entered the queue, and how many of them were given a connection that had
+/// just served another one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct QueueFlow {
+    pub(super) entered: u64,
+    pub(super) served: u64,
+}
+
+impl QueueFlow {
+    pub(super) fn since(self, before: Self) -> Self {
+        Self { entered: self.entered - before.entered, served: self.served - before.served }
+    }
+
+    /// Whether releases serve more requests than arrive.
+    pub(super) fn catches_up(self) -> bool {
+        self.served > self.entered
+    }
+
+    /// Whether releases serve clearly fewer requests than arrive. Only a flow of many requests
+    /// shows that reliably.
+    pub(super) fn falls_behind(self) -> bool {
+        self.served * 8 <= self.entered * 7
+    }
+
+    /// Whether releases serve at most half of the requests.
+    pub(super) fn is_starved(self) -> bool {
+        self.served * 2 <= self.entered
+    }
+}
