@@ -5,7 +5,7 @@
 //! logins are late, requests wait for a connection that another one gives back, or for their turn to
 //! log in. If logins take long for another reason than their number, the queue soon dissolves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::login_times::{LoginTimes, TOLERABLE_DELAY};
@@ -75,7 +75,10 @@ impl LastUse {
 pub struct LoginQueue<W, C> {
     times: LoginTimes,
     /// The logins that are unfinished or were late, since the latest one that succeeded in time.
-    logins: BTreeSet<Admission>,
+    /// Those that have ended have their duration.
+    logins: BTreeMap<Admission, Option<Duration>>,
+    /// When a request last asked for a connection, or a login last ended.
+    active_at: Instant,
     latest: Admission,
     /// The id of the connection that has logged in last.
     latest_id: Option<u64>,
@@ -98,7 +101,8 @@ impl<W: Clone, C> LoginQueue<W, C> {
     pub fn new(now: Instant) -> Self {
         Self {
             times: LoginTimes::default(),
-            logins: BTreeSet::new(),
+            logins: BTreeMap::new(),
+            active_at: now,
             latest: Admission {
                 at: now,
                 rank: Rank::default(),
@@ -127,10 +131,12 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// it gets another answer or [leaves](Self::leave).
     pub fn ask(&mut self, rank: Rank, waiter: &W, now: Instant) -> QueueAnswer<C> {
         self.forget_logins(|login| login.at + COUNTS_FOR <= now);
+        let pause = now - std::mem::replace(&mut self.active_at, now);
         if let Some(answer) = self.answers.remove(&rank) {
             return answer;
         }
         if self.waiting.is_empty() {
+            self.forget_logins_before_pause(pause);
             self.times.slow_spell = None;
             if !self.has_many_late(now) || Mutant::NeverQueueLogins.is_on() {
                 return QueueAnswer::LogIn(self.admit(rank, now));
@@ -191,6 +197,8 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// Ends a login, and admits as many further ones as its outcome allows. Two for one doubles the
     /// logins with each round, until they are late again.
     pub fn end_login(&mut self, login: Admission, outcome: LoginOutcome, now: Instant) {
+        self.active_at = now;
+        self.logins.entry(login).and_modify(|took| *took = Some(now - login.at));
         let is_quick = !self.times.is_late(now - login.at);
         let more = match outcome {
             LoginOutcome::Answered { took, client_id } => {
@@ -269,7 +277,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             let share = self.times.expected().div_duration_f64(took).min(1.0);
             MANY_LOGINS.max((flow.entered.saturating_sub(flow.served) as f64 * share) as usize)
         } else {
-            let was_overtaken = took < COUNTS_FOR && !self.logins.contains(&login);
+            let was_overtaken = took < COUNTS_FOR && !self.logins.contains_key(&login);
             if is_needed || was_overtaken { 2 } else { 0 }
         };
         self.has_room_until = (more > 0 || is_undisturbed).then(|| now + took + TOLERABLE_DELAY);
@@ -277,20 +285,28 @@ impl<W: Clone, C> LoginQueue<W, C> {
     }
 
     fn has_many_late(&self, now: Instant) -> bool {
-        let login = self.logins.iter().nth(MANY_LOGINS - 1);
+        let login = self.logins.keys().nth(MANY_LOGINS - 1);
         login.is_some_and(|login| self.times.is_late(now - login.at))
     }
 
     /// Stops counting the oldest logins, for as long as `is_outdated` is true.
     fn forget_logins(&mut self, is_outdated: impl Fn(&Admission) -> bool) {
-        while self.logins.first().is_some_and(&is_outdated) {
+        while self.logins.keys().next().is_some_and(&is_outdated) {
             self.logins.pop_first();
+        }
+    }
+
+    /// Stops counting the logins that a healthy server has had the time to finish while no request
+    /// needed a connection. Otherwise they would hold up the next burst.
+    fn forget_logins_before_pause(&mut self, pause: Duration) {
+        if self.times.is_late(pause) {
+            self.logins.retain(|_, took| took.is_none_or(|took| pause < took));
         }
     }
 
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
         self.latest = Admission { at: now, rank, flow: self.flow, after_id: self.latest_id };
-        self.logins.insert(self.latest);
+        self.logins.insert(self.latest, None);
         self.latest
     }
 

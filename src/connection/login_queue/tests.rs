@@ -196,14 +196,37 @@ fn a_request_that_leaves_passes_on_what_it_was_given() {
 }
 
 #[test]
-fn abandoned_logins_count_for_a_bounded_time() {
-    let (mut scene, late) = Scene::clogged(1);
+fn abandoned_logins_count_for_a_bounded_time_while_requests_keep_arriving() {
+    let (mut scene, late) = Scene::clogged(0);
     assert_eq!(scene.end(&late, LoginOutcome::Abandoned), []);
-    scene.queue.leave((10, 0), scene.now);
-    assert_eq!(scene.arrive(1), []);
-    scene.queue.leave((11, 0), scene.now);
-    scene.now += COUNTS_FOR;
-    assert_eq!(scene.arrive(100).len(), 100);
+    let begun = scene.now;
+    while scene.now + ms(100) < begun + COUNTS_FOR {
+        scene.now += ms(10);
+        assert!(scene.arrive(2).len() < 2, "only a probe goes ahead");
+        for request in [scene.requests - 1, scene.requests] {
+            scene.queue.leave((request, 0), scene.now);
+        }
+    }
+    scene.now += ms(100);
+    scene.arrive(1);
+    assert!(late.iter().all(|login| !scene.queue.logins.contains_key(login)));
+}
+
+#[test]
+fn logins_that_have_ended_do_not_hold_up_a_burst_after_a_pause() {
+    let answered = LoginOutcome::Answered { took: ms(1_000), client_id: None };
+    for (outcome, took, pause, admitted) in [
+        (LoginOutcome::Abandoned, 10, 300, 100),
+        (answered, 1_000, 1_000, 100),
+        (answered, 1_000, 900, 1),
+    ] {
+        let mut scene = Scene::warm(ms(100));
+        let earlier = scene.arrive(12);
+        scene.now += ms(took);
+        scene.end(&earlier, outcome);
+        scene.now += ms(pause);
+        assert_eq!(scene.arrive(100).len(), admitted, "{outcome:?}, {pause} ms");
+    }
 }
 
 #[test]
@@ -328,8 +351,10 @@ fn the_late_logins_of_two_separate_stalls_raise_nothing() {
     scene.finish_after(ms(300), &late);
     scene.release(1, LastUse::Served);
     scene.now += ms(2_000);
-    let probe = scene.arrive(100);
-    assert_eq!(scene.finish_after(ms(300), &probe), []);
+    let late = scene.arrive(MANY_LOGINS as u64);
+    scene.now += ms(30);
+    scene.arrive(100);
+    assert_eq!(scene.finish_after(ms(300), &late), []);
     assert!(!scene.expects_slow_logins());
 }
 
