@@ -14,10 +14,19 @@ const HELLO: &str = "%1\r\n+role\r\n+master\r\n";
 
 /// Answers the first request with `head`, and then repeats `unit` until the client closes.
 fn endless(head: String, unit: &'static str) -> Fake {
+    slowing(head, unit, usize::MAX)
+}
+
+/// Like [`endless`], but pauses between its blocks of 64 KB once it has sent `quick_blocks`.
+fn slowing(head: String, unit: &'static str, quick_blocks: usize) -> Fake {
     Fake::talking(move |mut stream| {
         let block = unit.repeat(65_536 / unit.len());
         if answer(&stream, &head) {
-            while stream.write_all(block.as_bytes()).is_ok() {}
+            for sent in (0..).take_while(|_| stream.write_all(block.as_bytes()).is_ok()) {
+                if sent >= quick_blocks {
+                    std::thread::sleep(ms(20));
+                }
+            }
         }
     })
 }
@@ -47,13 +56,15 @@ fn a_later_reply_ends_its_connection_at_256_megabytes() {
 #[test]
 fn deadlines_and_cancels_hold_while_data_flows() {
     alone(|| {
-        for (head, unit) in [
-            ("", ">1\r\n+news\r\n"),
-            ("", ">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n"),
-            ("+", "x"),
-            ("*9999999999\r\n", ":1\r\n"),
+        // A fast machine could reach the limit on one reply before the deadline, so the list slows
+        // down at three quarters of it.
+        for (head, unit, quick_blocks) in [
+            ("", ">1\r\n+news\r\n", usize::MAX),
+            ("", ">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n", usize::MAX),
+            ("+", "x", usize::MAX),
+            ("*9999999999\r\n", ":1\r\n", 180),
         ] {
-            let fake = endless(format!("{HELLO}{head}"), unit);
+            let fake = slowing(format!("{HELLO}{head}"), unit, quick_blocks);
             let lock = patient_lock(&fake.url(), "jobs");
             assert_eq!(status(lock.acquire(wait(100))), Status::Unresponsive, "{unit}");
             assert_eq!(status(client(&fake.url()).ping(ms(100))), Status::Unresponsive, "{unit}");
