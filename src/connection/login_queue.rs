@@ -75,8 +75,8 @@ impl LastUse {
 pub struct LoginQueue<W, C> {
     times: LoginTimes,
     /// The logins that are unfinished or were late, since the latest one that succeeded in time.
-    /// Those that have ended have their duration.
-    logins: BTreeMap<Admission, Option<Duration>>,
+    /// The value says whether a login was abandoned while it was still in time.
+    logins: BTreeMap<Admission, bool>,
     /// When a request last asked for a connection, or a login last ended.
     active_at: Instant,
     latest: Admission,
@@ -198,8 +198,10 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// logins with each round, until they are late again.
     pub fn end_login(&mut self, login: Admission, outcome: LoginOutcome, now: Instant) {
         self.active_at = now;
-        self.logins.entry(login).and_modify(|took| *took = Some(now - login.at));
         let is_quick = !self.times.is_late(now - login.at);
+        self.logins
+            .entry(login)
+            .and_modify(|early| *early = is_quick && outcome == LoginOutcome::Abandoned);
         let more = match outcome {
             LoginOutcome::Answered { took, client_id } => {
                 self.note_answer(login, took, client_id, now)
@@ -296,17 +298,17 @@ impl<W: Clone, C> LoginQueue<W, C> {
         }
     }
 
-    /// Stops counting the logins that a healthy server has had the time to finish while no request
-    /// needed a connection. Otherwise they would hold up the next burst.
+    /// Logins that were abandoned early say nothing against the server. Once it has had a pause to
+    /// finish them, they must not hold up the next burst.
     fn forget_logins_before_pause(&mut self, pause: Duration) {
         if self.times.is_late(pause) {
-            self.logins.retain(|_, took| took.is_none_or(|took| pause < took));
+            self.logins.retain(|_, was_abandoned_early| !*was_abandoned_early);
         }
     }
 
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
         self.latest = Admission { at: now, rank, flow: self.flow, after_id: self.latest_id };
-        self.logins.insert(self.latest, None);
+        self.logins.insert(self.latest, false);
         self.latest
     }
 

@@ -213,19 +213,14 @@ fn abandoned_logins_count_for_a_bounded_time_while_requests_keep_arriving() {
 }
 
 #[test]
-fn logins_that_have_ended_do_not_hold_up_a_burst_after_a_pause() {
-    let answered = LoginOutcome::Answered { took: ms(1_000), client_id: None };
-    for (outcome, took, pause, admitted) in [
-        (LoginOutcome::Abandoned, 10, 300, 100),
-        (answered, 1_000, 1_000, 100),
-        (answered, 1_000, 900, 1),
-    ] {
+fn logins_that_were_abandoned_early_do_not_hold_up_a_burst_after_a_pause() {
+    for (took, pause, admitted) in [(10, 300, 100), (100, 150, 1), (300, 300, 1)] {
         let mut scene = Scene::warm(ms(100));
         let earlier = scene.arrive(12);
         scene.now += ms(took);
-        scene.end(&earlier, outcome);
+        scene.end(&earlier, LoginOutcome::Abandoned);
         scene.now += ms(pause);
-        assert_eq!(scene.arrive(100).len(), admitted, "{outcome:?}, {pause} ms");
+        assert_eq!(scene.arrive(100).len(), admitted, "{took} ms, {pause} ms");
     }
 }
 
@@ -351,10 +346,8 @@ fn the_late_logins_of_two_separate_stalls_raise_nothing() {
     scene.finish_after(ms(300), &late);
     scene.release(1, LastUse::Served);
     scene.now += ms(2_000);
-    let late = scene.arrive(MANY_LOGINS as u64);
-    scene.now += ms(30);
-    scene.arrive(100);
-    assert_eq!(scene.finish_after(ms(300), &late), []);
+    let probe = scene.arrive(100);
+    assert_eq!(scene.finish_after(ms(300), &probe), []);
     assert!(!scene.expects_slow_logins());
 }
 
