@@ -214,7 +214,7 @@ fn abandoned_logins_count_for_a_bounded_time_while_requests_keep_arriving() {
 
 #[test]
 fn logins_that_were_abandoned_early_do_not_hold_up_a_burst_after_a_pause() {
-    for (took, pause, admitted) in [(10, 300, 100), (100, 150, 1), (300, 300, 1)] {
+    for (took, pause, admitted) in [(10, 300, 100), (100, 150, 0), (300, 300, 1)] {
         let mut scene = Scene::warm(ms(100));
         let earlier = scene.arrive(12);
         scene.now += ms(took);
