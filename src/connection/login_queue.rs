@@ -8,23 +8,21 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::login_times::{LoginTimes, TOLERABLE_DELAY};
+use super::login_times::{AnsweredLogin, LoginTimes, TOLERABLE_DELAY};
 use super::queue_flow::QueueFlow;
 use super::session::{LoginOutcome, Stopped};
 use crate::protocol::Mutant;
 
 /// So many logins are a pattern, and not an accident.
 const MANY_LOGINS: usize = 8;
-/// So few logins are never the cause of a delay. With RESP2, each login counts twice.
-const FEW_LOGINS: u64 = 4;
 /// While requests queue, one of them logs in at least this often, which is called a *probe*. The
 /// network may have lost the late logins, or another server may have become the master.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long a late login counts, from its beginning. This outlasts the default time limit of a
 /// login, or the queue would dissolve in front of a server that is many seconds behind.
 const COUNTS_FOR: Duration = Duration::from_secs(10);
-/// A login with TLS costs about as much as this many locks.
-const LOCKS_PER_LOGIN: u64 = 8;
+/// A client that has needed no connection for this long has no part in an overload.
+const QUIET: Duration = Duration::from_secs(1);
 
 /// Identifies a request. The lowest rank is served first.
 pub type Rank = (u64, u64);
@@ -75,8 +73,9 @@ impl LastUse {
 pub struct LoginQueue<W, C> {
     times: LoginTimes,
     /// The logins that are unfinished or were late, since the latest one that succeeded in time.
-    /// The value says whether a login was abandoned while it was still in time.
-    logins: BTreeMap<Admission, bool>,
+    /// The value is the length of a pause in the client's demand after which a login stops counting.
+    /// The server has then finished it, and it must not hold up the next burst.
+    logins: BTreeMap<Admission, Duration>,
     /// When a request last asked for a connection, or a login last ended.
     active_at: Instant,
     latest: Admission,
@@ -136,8 +135,10 @@ impl<W: Clone, C> LoginQueue<W, C> {
             return answer;
         }
         if self.waiting.is_empty() {
-            self.forget_logins_before_pause(pause);
-            self.times.slow_spell = None;
+            if pause >= self.times.limit().min(QUIET) {
+                self.logins.retain(|_, enough| pause < *enough);
+            }
+            self.times.end_slow_spell();
             if !self.has_many_late(now) || Mutant::NeverQueueLogins.is_on() {
                 return QueueAnswer::LogIn(self.admit(rank, now));
             }
@@ -199,9 +200,11 @@ impl<W: Clone, C> LoginQueue<W, C> {
     pub fn end_login(&mut self, login: Admission, outcome: LoginOutcome, now: Instant) {
         self.active_at = now;
         let is_quick = !self.times.is_late(now - login.at);
-        self.logins
-            .entry(login)
-            .and_modify(|early| *early = is_quick && outcome == LoginOutcome::Abandoned);
+        self.logins.entry(login).and_modify(|pause| match outcome {
+            LoginOutcome::Answered { .. } => *pause = QUIET,
+            LoginOutcome::Abandoned if is_quick => *pause = self.times.limit(),
+            _ => {}
+        });
         let more = match outcome {
             LoginOutcome::Answered { took, client_id } => {
                 self.note_answer(login, took, client_id, now)
@@ -259,30 +262,28 @@ impl<W: Clone, C> LoginQueue<W, C> {
         (self.latest_id, self.latest_time) = (id, took);
         self.times.note_login(took, now);
         let flow = self.flow.since(login.flow);
-        let ahead = logins_between(login.after_id, id).unwrap_or(u64::MAX);
-        let is_undisturbed = ahead.saturating_add(flow.served / LOCKS_PER_LOGIN) <= FEW_LOGINS
-            || Mutant::IgnoreOtherLogins.is_on();
-        // While releases serve most of the queue, each login takes the server's time from them.
-        let is_needed = is_undisturbed && flow.is_starved();
-        let is_only_way = flow.served == 0 && self.times.is_tolerable(took);
+        let ahead = if Mutant::IgnoreOtherLogins.is_on() {
+            Some(0)
+        } else {
+            logins_between(login.after_id, id)
+        };
+        let answered = AnsweredLogin { took, ahead, flow };
         let more = if !self.times.is_late(took) {
             // A server works through its backlog in order. So an earlier login that is still
             // unfinished has met another problem, such as a lost packet.
             self.forget_logins(|other| *other <= login);
-            self.times.slow_spell = None;
             2
-        } else if is_only_way && !is_needed {
-            self.times.slow_spell = None;
-            2
-        } else if self.times.extend_slow_spell(took, is_needed, self.flow, now) {
+        } else if self.times.extend_slow_spell(answered, self.flow, now) {
             // The client needs as many logins at a time as requests arrive during one.
             let share = self.times.expected().div_duration_f64(took).min(1.0);
             MANY_LOGINS.max((flow.entered.saturating_sub(flow.served) as f64 * share) as usize)
+        } else if self.times.is_needed(answered) {
+            2
         } else {
-            let was_overtaken = took < COUNTS_FOR && !self.logins.contains_key(&login);
-            if is_needed || was_overtaken { 2 } else { 0 }
+            0
         };
-        self.has_room_until = (more > 0 || is_undisturbed).then(|| now + took + TOLERABLE_DELAY);
+        let has_room = more > 0 || self.times.is_undisturbed(answered);
+        self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
         more
     }
 
@@ -298,17 +299,9 @@ impl<W: Clone, C> LoginQueue<W, C> {
         }
     }
 
-    /// Logins that were abandoned early say nothing against the server. Once it has had a pause to
-    /// finish them, they must not hold up the next burst.
-    fn forget_logins_before_pause(&mut self, pause: Duration) {
-        if self.times.is_late(pause) {
-            self.logins.retain(|_, was_abandoned_early| !*was_abandoned_early);
-        }
-    }
-
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
         self.latest = Admission { at: now, rank, flow: self.flow, after_id: self.latest_id };
-        self.logins.insert(self.latest, false);
+        self.logins.insert(self.latest, COUNTS_FOR);
         self.latest
     }
 

@@ -8,13 +8,32 @@ use super::queue_flow::QueueFlow;
 const FIRST_GUESS: Duration = Duration::from_millis(300);
 /// A login is *late* once it has taken twice the expected time, but it always gets this much extra.
 const LEAST_MARGIN: Duration = Duration::from_millis(20);
-/// The most extra time. At this delay, even a client that badly needs connections backs off. It is
-/// less than a step of a first attempt with the default options.
+/// A delay that harms few acquires, because it is less than a step of a first attempt with the
+/// default options. A login gets no more extra time than this, unless the expected time is raised.
 pub(super) const TOLERABLE_DELAY: Duration = Duration::from_millis(200);
 /// The most round trips of a login: one for TCP, two for TLS 1.2, and one for `HELLO`.
 const ROUND_TRIPS: u32 = 4;
+/// So few logins are never the cause of a delay. With RESP2, each login counts twice.
+const FEW_LOGINS: u64 = 4;
+/// Logins do not overload a server while they take less than this share of its time.
+const HARMLESS_SHARE: f64 = 0.25;
 /// Logins that stay late, or early, for this long are not an accident.
 const LASTING: Duration = Duration::from_secs(1);
+/// How long a slow spell has to last for each login that may have delayed its latest one.
+const PATIENCE_PER_LOGIN: Duration = Duration::from_millis(25);
+/// More logins than this prolong a spell no further, because other programs may simply connect often.
+const LARGE_CROWD: u64 = 120;
+
+/// A login that the server has answered.
+#[derive(Clone, Copy)]
+pub(super) struct AnsweredLogin {
+    pub(super) took: Duration,
+    /// How many logins of all its clients the server has accepted since the previous answer, if it
+    /// tells that.
+    pub(super) ahead: Option<u64>,
+    /// The queue's flow during the login.
+    pub(super) flow: QueueFlow,
+}
 
 #[derive(Default)]
 pub(super) struct LoginTimes {
@@ -22,7 +41,7 @@ pub(super) struct LoginTimes {
     /// Replaces `fastest` while logins are slow for another reason than their number. The server
     /// may have moved away behind a proxy, be slow to authenticate, or work on long commands.
     raised: Option<Raised>,
-    pub(super) slow_spell: Option<SlowSpell>,
+    slow_spell: Option<SlowSpell>,
     /// The time at the client's previous server, which stands in until a login has succeeded here.
     guess: Option<Duration>,
     /// The round trip of the latest TCP handshake. The kernel of the server's host answers that, so
@@ -34,17 +53,23 @@ pub(super) struct LoginTimes {
 #[derive(Clone, Copy)]
 struct Raised {
     time: Duration,
-    /// When a login last took at least half of this time.
+    /// The moving average of the logins since, so that a single outlier changes nothing.
+    recent: Duration,
+    /// When a login, or that average, last took at least half of the raised time.
     confirmed_at: Instant,
 }
 
-/// A time in which requests have waited in the queue, and all logins have still been about equally
-/// late.
-pub(super) struct SlowSpell {
+/// A time in which requests have waited in the queue, and the late logins have not got faster.
+struct SlowSpell {
     since: Instant,
     /// The queue's flow at that time.
     flow: QueueFlow,
     fastest: Duration,
+    /// Includes the spells that this one has replaced. Otherwise uneven logins would start one spell
+    /// after the other.
+    slowest: Duration,
+    total: Duration,
+    logins: u32,
 }
 
 impl LoginTimes {
@@ -56,36 +81,55 @@ impl LoginTimes {
     pub(super) fn note_login(&mut self, took: Duration, now: Instant) {
         self.fastest = Some(self.fastest.unwrap_or(took).min(took));
         let Some(raised) = &mut self.raised else { return };
-        if took * 2 >= raised.time {
+        if took.max(raised.recent) * 2 >= raised.time {
             raised.confirmed_at = now;
         }
-        if is_surge(took, raised.time) || raised.confirmed_at + LASTING <= now {
+        raised.recent = (raised.recent * 3 + took) / 4;
+        // An overload can look like a slow server, but it shows once more logins make it much
+        // worse. The client would keep it going if it went on expecting the longer time.
+        if is_surge(raised.recent, raised.time) || raised.confirmed_at + LASTING <= now {
             self.raised = None;
         }
     }
 
     /// Adds a late login to the slow spell. Returns whether that has raised the expected time.
-    /// `is_proof` says that the queue needs the login, and that no other one has delayed it.
+    /// `flow` is the queue's flow up to now.
     pub(super) fn extend_slow_spell(
         &mut self,
-        took: Duration,
-        is_proof: bool,
+        login: AnsweredLogin,
         flow: QueueFlow,
         now: Instant,
     ) -> bool {
-        // If the logins get clearly faster, holding back helps.
+        let took = login.took;
+        let is_needed = self.is_needed(login);
+        let slowest = self.slow_spell.as_ref().map_or(took, |spell| spell.slowest.max(took));
+        // If the logins get clearly faster, holding back helps. A much slower one has met a stall.
         self.slow_spell
-            .take_if(|spell| took * 4 < spell.fastest * 3 || is_surge(took, spell.fastest));
-        let spell = self.slow_spell.get_or_insert(SlowSpell { since: now, flow, fastest: took });
+            .take_if(|spell| took * 4 < spell.fastest * 3 || is_surge(took, spell.slowest));
+        let spell = self.slow_spell.get_or_insert(SlowSpell {
+            since: now,
+            flow,
+            fastest: took,
+            slowest,
+            total: Duration::ZERO,
+            logins: 0,
+        });
         spell.fastest = spell.fastest.min(took);
+        spell.slowest = slowest;
+        spell.total += took;
+        spell.logins += 1;
+        let average = spell.total / spell.logins;
         let length = now - spell.since;
         // The logins that began before the spell's first answer may all have met one stall.
-        let is_proven = is_proof && took <= length;
-        // Once the clients hold back, a backlog of logins is gone after one login's time.
-        let outlasts_backlog = length >= LASTING.max(spell.fastest * 3);
-        let rises = is_proven || (outlasts_backlog && flow.since(spell.flow).falls_behind());
+        let is_proven = is_needed && took <= length;
+        // Once the clients hold back, a backlog is gone after one login's time. But some clients of
+        // a fleet may not hold back yet, so the more logins there are, the longer this waits.
+        let crowd = PATIENCE_PER_LOGIN * login.ahead.unwrap_or(0).min(LARGE_CROWD) as u32;
+        let outlasts_backlog = length >= LASTING.max(average * 3).max(crowd);
+        let is_short = flow.since(spell.flow).falls_behind() && login.flow.falls_behind();
+        let rises = is_proven || (outlasts_backlog && is_short);
         if rises {
-            self.raised = Some(Raised { time: spell.fastest, confirmed_at: now });
+            self.raised = Some(Raised { time: average, recent: average, confirmed_at: now });
         }
         if rises || outlasts_backlog {
             self.slow_spell = None;
@@ -93,14 +137,35 @@ impl LoginTimes {
         rises
     }
 
-    pub(super) fn is_late(&self, took: Duration) -> bool {
-        // Behind long commands, a login waits for one of them or for two.
-        let most = if self.raised.is_some() { Duration::MAX } else { TOLERABLE_DELAY };
-        took >= self.expected() + self.expected().clamp(LEAST_MARGIN, most)
+    pub(super) fn end_slow_spell(&mut self) {
+        self.slow_spell = None;
     }
 
-    pub(super) fn is_tolerable(&self, took: Duration) -> bool {
-        took < self.expected() + TOLERABLE_DELAY
+    pub(super) fn is_late(&self, took: Duration) -> bool {
+        took >= self.limit()
+    }
+
+    /// The time at which a login becomes late.
+    pub(super) fn limit(&self) -> Duration {
+        // Behind long commands, a login waits for one of them or for two.
+        let most = if self.raised.is_some() { Duration::MAX } else { TOLERABLE_DELAY };
+        self.expected() + self.expected().clamp(LEAST_MARGIN, most)
+    }
+
+    /// Whether the client badly lacks connections, and more logins would not delay each other. While
+    /// releases serve most of the queue, each login takes the server's time from them.
+    pub(super) fn is_needed(&self, login: AnsweredLogin) -> bool {
+        self.is_undisturbed(login) && login.flow.is_starved()
+    }
+
+    /// Whether the logins ahead of this one are too few to have delayed it.
+    pub(super) fn is_undisturbed(&self, AnsweredLogin { took, ahead, .. }: AnsweredLogin) -> bool {
+        let Some(ahead) = ahead else { return false };
+        // A login cannot cost the server more time than the fastest one has taken. That may have
+        // changed since, so a long delay is never put down to another cause in this way.
+        let cost = self.fastest.unwrap_or(took);
+        let share = ahead as f64 * cost.div_duration_f64(took);
+        ahead <= FEW_LOGINS || (share < HARMLESS_SHARE && took < cost + TOLERABLE_DELAY * 2)
     }
 
     fn known(&self) -> Option<Duration> {
@@ -112,8 +177,6 @@ impl LoginTimes {
     }
 }
 
-/// An overload can look like a slow server, but it shows once more logins make it much worse. The
-/// client would keep it going if it went on expecting the longer time.
 fn is_surge(took: Duration, before: Duration) -> bool {
-    took > before * 3
+    took > before * 3 + TOLERABLE_DELAY
 }

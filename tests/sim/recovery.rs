@@ -9,6 +9,7 @@ use crate::arrivals::{self, Pace, Patience, member};
 use crate::effort::share_of;
 use crate::faults::Fault;
 use crate::logins::Costs;
+use crate::node::Ids;
 use crate::setup::{Role, Setup};
 use crate::world::World;
 
@@ -162,5 +163,35 @@ fn a_client_behind_a_proxy_adapts_to_a_server_that_moves_away() {
             [0; 6],
             "{round_trip} ms"
         );
+    }
+}
+
+/// Each request has a thread of its own, and every fourth keeps its connection until the end.
+#[test]
+fn a_client_that_keeps_needing_new_connections_adapts_to_uneven_logins() {
+    const GAP: Moment = 12 * MS;
+    const END: Moment = 10 * SECOND;
+    let uneven = (2 * MS, 60 * MS);
+    for (seed, ids) in (1..=share_of(6)).flat_map(|seed| [(seed, Ids::True), (seed, Ids::Untold)]) {
+        let role = |number: u64| Role {
+            lock: number as usize,
+            waits: [Wait::For(span(2 * SECOND)); 2],
+            ..member(0, 0, number * GAP, if number.is_multiple_of(4) { END } else { WORK })
+        };
+        let mut world = arrivals::world(seed, (0..END / GAP).map(role).collect(), END, |setup| {
+            setup.locks = setup.actors.len();
+            setup.unavailable = vec![SECOND; setup.locks];
+            // The judge takes its limits from this.
+            setup.latency = uneven;
+            setup.has_local_proxy = true;
+            setup.lists.ids = ids;
+        });
+        world.start();
+        world.setup.latency = NEAR;
+        world.run_until(DISTURBED_AT, |_| false);
+        world.setup.latency = uneven;
+        world.run_until(END, |_| false);
+        let failures = world.stats.failures + world.stats.timeouts;
+        assert_eq!((failures, world.judge.violation), (0, None), "seed {seed}, {ids:?}");
     }
 }

@@ -146,11 +146,23 @@ fn logins_double_only_while_they_are_in_time() {
 }
 
 #[test]
-fn tolerable_logins_double_only_if_no_release_serves_the_queue() {
-    for (releases, last_use, admitted) in
-        [(0, LastUse::Served, 2), (50, LastUse::InVain, 2), (1, LastUse::Served, 0)]
+fn late_logins_double_only_if_the_logins_ahead_cannot_explain_their_delay() {
+    for (took, rivals, admitted) in
+        [(100, 20, 2), (100, 30, 0), (350, 80, 2), (450, 80, 0), (450, 3, 2), (450, 4, 0)]
     {
         let (mut scene, late) = Scene::clogged(100);
+        scene.rivals = rivals;
+        assert_eq!(scene.finish_after(ms(took), &late[..1]).len(), admitted, "{took}, {rivals}");
+    }
+}
+
+#[test]
+fn late_logins_double_only_if_releases_serve_at_most_half_of_the_queue() {
+    for (releases, last_use, admitted) in
+        [(50, LastUse::Served, 2), (60, LastUse::InVain, 2), (60, LastUse::Served, 0)]
+    {
+        let (mut scene, late) = Scene::clogged(100);
+        scene.rivals = 0;
         scene.release(releases, last_use);
         assert_eq!(scene.finish_after(ms(100), &late[..1]).len(), admitted, "{releases}");
     }
@@ -221,6 +233,16 @@ fn logins_that_were_abandoned_early_do_not_hold_up_a_burst_after_a_pause() {
         scene.end(&earlier, LoginOutcome::Abandoned);
         scene.now += ms(pause);
         assert_eq!(scene.arrive(100).len(), admitted, "{took} ms, {pause} ms");
+    }
+}
+
+#[test]
+fn late_logins_that_were_answered_do_not_hold_up_a_burst_after_a_longer_pause() {
+    for (pause, admitted) in [(900, 0), (1_000, 100)] {
+        let (mut scene, late) = Scene::clogged(0);
+        scene.finish_after(ms(300), &late);
+        scene.now += ms(pause);
+        assert_eq!(scene.arrive(101).len() - 1, admitted, "{pause} ms");
     }
 }
 
@@ -300,11 +322,10 @@ fn slow_logins_that_may_have_met_one_stall_raise_nothing() {
 
 #[test]
 fn a_login_that_others_may_have_delayed_neither_raises_the_expected_time_nor_admits_more() {
-    for (rivals, releases, admitted) in [(2, 0, 100), (3, 0, 0), (2, 8, 0)] {
+    for (rivals, admitted) in [(60, 100), (80, 0)] {
         let (mut scene, next) = Scene::after_slow_logins();
         scene.rivals = rivals;
         scene.arrive(100);
-        scene.release(releases, LastUse::Served);
         assert_eq!(scene.finish_after(ms(300), &next[..1]).len(), admitted);
         assert_eq!(scene.expects_slow_logins(), admitted > 0);
     }
@@ -323,21 +344,49 @@ fn a_client_whose_releases_serve_most_of_the_queue_admits_only_urgent_requests()
 
 #[test]
 fn beside_rivals_only_a_lasting_shortage_raises_the_expected_time() {
-    for (backlog, then, releases, rises) in [
-        (300, 300, 80, true),
-        (300, 300, 90, false),
-        (300, 200, 0, false),
-        (300, 1_000, 0, false),
-        (900, 900, 0, false),
+    for (backlog, then, releases, rivals, rises) in [
+        (450, 450, 80, 40, true),
+        (450, 450, 90, 40, false),
+        (450, 450, 0, 100, false),
+        (800, 450, 0, 40, false),
+        (420, 1_500, 0, 40, false),
+        (900, 900, 0, 40, false),
     ] {
         let (mut scene, late) = Scene::clogged(100);
+        scene.rivals = rivals;
         assert_eq!(scene.finish_after(ms(backlog), &late), []);
         scene.arrive(100);
         scene.release(releases, LastUse::Served);
         let probe = scene.probe_after(PROBE_INTERVAL);
         scene.finish_after(ms(then), &probe);
-        assert_eq!(scene.queue.times.expected() > FAST, rises, "{backlog}, {then}, {releases}");
+        let case = format!("{backlog}, {then}, {releases}, {rivals}");
+        assert_eq!(scene.queue.times.expected() > FAST, rises, "{case}");
     }
+}
+
+#[test]
+fn a_shortage_that_releases_have_begun_to_relieve_raises_nothing() {
+    let (mut scene, late) = Scene::clogged(100);
+    scene.finish_after(ms(300), &late);
+    scene.arrive(100);
+    let probe = scene.probe_after(PROBE_INTERVAL);
+    scene.release(1, LastUse::Served);
+    scene.rivals = 10;
+    scene.finish_after(ms(300), &probe);
+    assert!(!scene.expects_slow_logins());
+}
+
+#[test]
+fn beside_rivals_uneven_logins_raise_the_expected_time_to_their_average() {
+    let (mut scene, late) = Scene::clogged(100);
+    for (login, took) in late.iter().zip([40, 440, 40, 440, 40]) {
+        scene.finish_after(ms(took), &[*login]);
+    }
+    scene.arrive(100);
+    let probe = scene.probe_after(PROBE_INTERVAL);
+    scene.rivals = 10;
+    scene.finish_after(ms(440), &probe);
+    assert_eq!(scene.queue.times.expected(), ms(240));
 }
 
 #[test]
@@ -361,10 +410,10 @@ fn probes_are_rarer_at_a_server_that_answers_slowly() {
 
 #[test]
 fn a_raised_time_is_dropped_if_more_logins_are_much_slower() {
-    for (took, stays) in [(800, true), (1_000, false)] {
+    for (took, logins, stays) in [(1_000, 8, true), (2_000, 1, true), (2_000, 3, false)] {
         let (mut scene, next) = Scene::raised();
-        scene.finish_after(ms(took), &next[..1]);
-        assert_eq!(scene.expects_slow_logins(), stays);
+        scene.finish_after(ms(took), &next[..logins]);
+        assert_eq!(scene.expects_slow_logins(), stays, "{logins} of {took} ms");
     }
 }
 
@@ -376,14 +425,6 @@ fn a_raised_time_is_dropped_only_once_logins_have_been_fast_for_a_while() {
     scene.now += ms(1_000);
     scene.finish_after(FAST, &next[..1]);
     assert!(!scene.expects_slow_logins());
-}
-
-#[test]
-fn a_late_login_that_a_punctual_one_has_overtaken_is_no_sign_of_a_backlog() {
-    let (mut scene, late) = Scene::clogged(100);
-    let probe = scene.probe_after(TOLERABLE_DELAY);
-    scene.finish_after(FAST, &probe);
-    assert_eq!(scene.finish_after(ms(300), &late[..1]).len(), 2);
 }
 
 #[test]
