@@ -138,7 +138,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             if pause >= self.times.limit().min(QUIET) {
                 self.logins.retain(|_, enough| pause < *enough);
             }
-            self.times.end_slow_spell();
+            self.times.note_empty_queue(self.flow);
             if !self.has_many_late(now) || Mutant::NeverQueueLogins.is_on() {
                 return QueueAnswer::LogIn(self.admit(rank, now));
             }
@@ -209,15 +209,16 @@ impl<W: Clone, C> LoginQueue<W, C> {
             LoginOutcome::Answered { took, client_id } => {
                 self.note_answer(login, took, client_id, now)
             }
-            // All requests should soon learn of a server that is down.
-            LoginOutcome::Refused | LoginOutcome::Failed if is_quick => self.replace(login, 2),
-            LoginOutcome::Refused | LoginOutcome::Unused => self.replace(login, 1),
-            // Each replacement could end in the same way, and add to the server's backlog for ever.
-            LoginOutcome::Abandoned => 0,
-            LoginOutcome::Failed => {
+            LoginOutcome::Failed if self.times.note_failure(now - login.at) => {
                 self.latest_time = now - login.at;
                 0
             }
+            // All requests should soon learn of a server that is down.
+            LoginOutcome::Failed => self.replace(login, 2),
+            LoginOutcome::Refused if is_quick => self.replace(login, 2),
+            LoginOutcome::Refused | LoginOutcome::Unused => self.replace(login, 1),
+            // Each replacement could end in the same way, and add to the server's backlog for ever.
+            LoginOutcome::Abandoned => 0,
         };
         self.admit_waiters(more, now);
     }

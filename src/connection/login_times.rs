@@ -70,6 +70,9 @@ struct SlowSpell {
     slowest: Duration,
     total: Duration,
     logins: u32,
+    /// Whether the latest login was late although it began during the spell. The earlier ones may
+    /// all have met one stall.
+    is_confirmed: bool,
 }
 
 impl LoginTimes {
@@ -80,6 +83,10 @@ impl LoginTimes {
     /// Notes a login that the server has answered.
     pub(super) fn note_login(&mut self, took: Duration, now: Instant) {
         self.fastest = Some(self.fastest.unwrap_or(took).min(took));
+        let is_late = self.is_late(took);
+        if let Some(spell) = &mut self.slow_spell {
+            spell.is_confirmed &= is_late;
+        }
         let Some(raised) = &mut self.raised else { return };
         if took.max(raised.recent) * 2 >= raised.time {
             raised.confirmed_at = now;
@@ -113,6 +120,7 @@ impl LoginTimes {
             slowest,
             total: Duration::ZERO,
             logins: 0,
+            is_confirmed: false,
         });
         spell.fastest = spell.fastest.min(took);
         spell.slowest = slowest;
@@ -120,8 +128,8 @@ impl LoginTimes {
         spell.logins += 1;
         let average = spell.total / spell.logins;
         let length = now - spell.since;
-        // The logins that began before the spell's first answer may all have met one stall.
-        let is_proven = is_needed && took <= length;
+        spell.is_confirmed = took <= length;
+        let is_proven = is_needed && spell.is_confirmed;
         // Once the clients hold back, a backlog is gone after one login's time. But some clients of
         // a fleet may not hold back yet, so the more logins there are, the longer this waits.
         let crowd = PATIENCE_PER_LOGIN * login.ahead.unwrap_or(0).min(LARGE_CROWD) as u32;
@@ -137,8 +145,21 @@ impl LoginTimes {
         rises
     }
 
-    pub(super) fn end_slow_spell(&mut self) {
-        self.slow_spell = None;
+    /// Notes that nobody waits. A confirmed spell goes on unless releases have emptied the queue,
+    /// because a client whose requests come in bursts would otherwise never see one last.
+    pub(super) fn note_empty_queue(&mut self, flow: QueueFlow) {
+        self.slow_spell
+            .take_if(|spell| !spell.is_confirmed || !flow.since(spell.flow).is_starved());
+    }
+
+    /// Notes a login that has broken or timed out, and returns whether it was overdue. The server
+    /// may then be so far behind that no answer arrives which could correct the expected time.
+    pub(super) fn note_failure(&mut self, took: Duration) -> bool {
+        let is_overdue = took >= self.limit().min(self.expected() + TOLERABLE_DELAY);
+        if is_overdue {
+            (self.raised, self.slow_spell) = (None, None);
+        }
+        is_overdue
     }
 
     pub(super) fn is_late(&self, took: Duration) -> bool {

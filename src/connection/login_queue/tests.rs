@@ -281,9 +281,10 @@ fn only_a_handshake_that_explains_the_delay_empties_the_queue() {
 
 #[test]
 fn an_urgent_request_goes_ahead_only_while_the_server_keeps_up() {
-    for (took, admitted) in [(FAST, 1), (ms(1_000), 0)] {
+    for (took, since, admitted) in [(FAST, 0, 1), (FAST, 300, 0), (ms(1_000), 0, 0)] {
         let (mut scene, late) = Scene::clogged(100);
         scene.finish_after(took, &late[..1]);
+        scene.now += ms(since);
         scene.queue.admit_urgent((50, 0), scene.now);
         assert_eq!(scene.admitted([50]).len(), admitted);
     }
@@ -365,6 +366,16 @@ fn beside_rivals_only_a_lasting_shortage_raises_the_expected_time() {
 }
 
 #[test]
+fn any_number_of_rivals_delays_a_raise_only_for_a_bounded_time() {
+    let (mut scene, late) = Scene::clogged(100);
+    scene.finish_after(ms(300), &late);
+    scene.arrive(100);
+    let probe = scene.probe_after(ms(2_700));
+    scene.finish_after(ms(300), &probe);
+    assert!(scene.expects_slow_logins());
+}
+
+#[test]
 fn a_shortage_that_releases_have_begun_to_relieve_raises_nothing() {
     let (mut scene, late) = Scene::clogged(100);
     scene.finish_after(ms(300), &late);
@@ -392,11 +403,56 @@ fn beside_rivals_uneven_logins_raise_the_expected_time_to_their_average() {
 #[test]
 fn the_late_logins_of_two_separate_stalls_raise_nothing() {
     let (mut scene, late) = Scene::clogged(1);
-    scene.finish_after(ms(300), &late);
+    scene.rivals = 10;
+    scene.finish_after(ms(450), &late);
     scene.release(1, LastUse::Served);
-    scene.now += ms(2_000);
+    scene.now += ms(900);
     let probe = scene.arrive(100);
-    assert_eq!(scene.finish_after(ms(300), &probe), []);
+    assert_eq!(scene.finish_after(ms(450), &probe), []);
+    assert!(!scene.expects_slow_logins());
+}
+
+#[test]
+fn a_spell_goes_on_from_burst_to_burst_unless_releases_or_logins_have_kept_up() {
+    for (releases, between, rises) in [(0, None, true), (1, None, false), (0, Some(FAST), false)] {
+        let (mut scene, late) = Scene::clogged(2);
+        scene.rivals = 10;
+        scene.finish_after(ms(450), &late);
+        let probe = scene.probe_after(ms(600));
+        scene.finish_after(ms(450), &probe);
+        scene.release(releases, LastUse::Served);
+        scene.queue.leave((scene.requests, 0), scene.now);
+        scene.now += ms(4_000);
+        if let Some(took) = between {
+            let single = scene.arrive(1);
+            scene.finish_after(took, &single);
+        }
+        let burst = scene.arrive(MANY_LOGINS as u64);
+        scene.now += ms(30);
+        scene.arrive(100);
+        scene.finish_after(ms(450), &burst[..1]);
+        assert_eq!(scene.expects_slow_logins(), rises);
+    }
+}
+
+#[test]
+fn a_login_that_times_out_drops_the_raised_time_and_admits_nobody() {
+    for (took, admitted) in [(300, 2), (550, 0)] {
+        let (mut scene, next) = Scene::raised();
+        scene.now += ms(took);
+        assert_eq!(scene.end(&next[..1], LoginOutcome::Failed).len(), admitted);
+        assert_eq!(scene.expects_slow_logins(), admitted > 0);
+    }
+}
+
+#[test]
+fn a_spell_does_not_include_a_time_in_which_logins_timed_out() {
+    let (mut scene, late) = Scene::clogged(100);
+    scene.finish_after(ms(450), &late[..1]);
+    scene.now += ms(5_000);
+    scene.end(&late[1..], LoginOutcome::Failed);
+    let probe = scene.probe_after(Duration::ZERO);
+    scene.finish_after(ms(450), &probe);
     assert!(!scene.expects_slow_logins());
 }
 
@@ -420,6 +476,7 @@ fn a_raised_time_is_dropped_if_more_logins_are_much_slower() {
 #[test]
 fn a_raised_time_is_dropped_only_once_logins_have_been_fast_for_a_while() {
     let (mut scene, next) = Scene::raised();
+    scene.now += ms(1_000);
     let next = scene.finish_after(FAST, &next);
     assert!(scene.expects_slow_logins());
     scene.now += ms(1_000);
