@@ -167,7 +167,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     /// Removes a request. Returns a connection that it was given and has not fetched.
     pub fn leave(&mut self, rank: Rank, now: Instant) -> Option<C> {
-        self.remove(rank);
+        self.flow.gave_up += u64::from(self.remove(rank));
         match self.answers.remove(&rank)? {
             QueueAnswer::Reuse(connection) => return Some(connection),
             QueueAnswer::LogIn(admission) => self.end_login(admission, LoginOutcome::Unused, now),
@@ -209,7 +209,12 @@ impl<W: Clone, C> LoginQueue<W, C> {
             LoginOutcome::Answered { took, client_id } => {
                 self.note_answer(login, took, client_id, now)
             }
-            LoginOutcome::Failed if self.times.note_failure(now - login.at) => {
+            LoginOutcome::Failed if self.times.is_overdue(now - login.at) => {
+                // If no login has been answered since, the server may be so far behind that no
+                // answer will correct the expected time.
+                if login.after_id == self.latest_id {
+                    self.times.forget_slowness();
+                }
                 self.latest_time = now - login.at;
                 0
             }
@@ -269,6 +274,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             logins_between(login.after_id, id)
         };
         let answered = AnsweredLogin { took, ahead, flow };
+        let begins_spell = !self.times.has_slow_spell();
         let more = if !self.times.is_late(took) {
             // A server works through its backlog in order. So an earlier login that is still
             // unfinished has met another problem, such as a lost packet.
@@ -285,7 +291,8 @@ impl<W: Clone, C> LoginQueue<W, C> {
         };
         let has_room = more > 0 || self.times.is_undisturbed(answered);
         self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
-        more
+        // Only a further login can confirm a spell, and a burst may be over before the next probe.
+        more.max(usize::from(begins_spell && flow.is_starved()))
     }
 
     fn has_many_late(&self, now: Instant) -> bool {

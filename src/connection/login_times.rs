@@ -134,12 +134,12 @@ impl LoginTimes {
         // a fleet may not hold back yet, so the more logins there are, the longer this waits.
         let crowd = PATIENCE_PER_LOGIN * login.ahead.unwrap_or(0).min(LARGE_CROWD) as u32;
         let outlasts_backlog = length >= LASTING.max(average * 3).max(crowd);
-        let is_short = flow.since(spell.flow).falls_behind() && login.flow.falls_behind();
-        let rises = is_proven || (outlasts_backlog && is_short);
+        let is_short = flow.since(spell.flow).falls_behind();
+        let rises = is_proven || (outlasts_backlog && is_short && login.flow.falls_behind());
         if rises {
             self.raised = Some(Raised { time: average, recent: average, confirmed_at: now });
         }
-        if rises || outlasts_backlog {
+        if rises || (outlasts_backlog && !is_short) {
             self.slow_spell = None;
         }
         rises
@@ -149,17 +149,22 @@ impl LoginTimes {
     /// because a client whose requests come in bursts would otherwise never see one last.
     pub(super) fn note_empty_queue(&mut self, flow: QueueFlow) {
         self.slow_spell
-            .take_if(|spell| !spell.is_confirmed || !flow.since(spell.flow).is_starved());
+            .take_if(|spell| !spell.is_confirmed || !flow.since(spell.flow).falls_behind());
     }
 
-    /// Notes a login that has broken or timed out, and returns whether it was overdue. The server
-    /// may then be so far behind that no answer arrives which could correct the expected time.
-    pub(super) fn note_failure(&mut self, took: Duration) -> bool {
-        let is_overdue = took >= self.limit().min(self.expected() + TOLERABLE_DELAY);
-        if is_overdue {
-            (self.raised, self.slow_spell) = (None, None);
-        }
-        is_overdue
+    pub(super) fn has_slow_spell(&self) -> bool {
+        self.slow_spell.is_some()
+    }
+
+    /// Drops the raised time and the spell.
+    pub(super) fn forget_slowness(&mut self) {
+        (self.raised, self.slow_spell) = (None, None);
+    }
+
+    /// Whether a login that has failed after this time may have timed out. A raised time can be so
+    /// long that such a login is not even late.
+    pub(super) fn is_overdue(&self, took: Duration) -> bool {
+        self.is_late(took) || took >= self.expected() + TOLERABLE_DELAY
     }
 
     pub(super) fn is_late(&self, took: Duration) -> bool {

@@ -136,19 +136,18 @@ fn connections_and_admissions_go_to_the_oldest_request() {
 #[test]
 fn logins_double_only_while_they_are_in_time() {
     let (mut scene, late) = Scene::clogged(100);
-    assert_eq!(scene.finish_after(ms(1_000), &late), []);
-    let mut logins = scene.probe_after(Duration::ZERO);
+    let mut logins = scene.finish_after(ms(1_000), &late);
     for count in [1, 2, 4, 8] {
         assert_eq!(logins.len(), count);
         logins = scene.finish_after(FAST, &logins);
     }
-    assert_eq!(scene.finish_after(ms(250), &logins), []);
+    assert_eq!(scene.finish_after(ms(1_000), &logins), []);
 }
 
 #[test]
 fn late_logins_double_only_if_the_logins_ahead_cannot_explain_their_delay() {
     for (took, rivals, admitted) in
-        [(100, 20, 2), (100, 30, 0), (350, 80, 2), (450, 80, 0), (450, 3, 2), (450, 4, 0)]
+        [(100, 20, 2), (100, 30, 1), (350, 80, 2), (450, 80, 1), (450, 3, 2), (450, 4, 1)]
     {
         let (mut scene, late) = Scene::clogged(100);
         scene.rivals = rivals;
@@ -355,7 +354,7 @@ fn beside_rivals_only_a_lasting_shortage_raises_the_expected_time() {
     ] {
         let (mut scene, late) = Scene::clogged(100);
         scene.rivals = rivals;
-        assert_eq!(scene.finish_after(ms(backlog), &late), []);
+        assert_eq!(scene.finish_after(ms(backlog), &late).len(), 1);
         scene.arrive(100);
         scene.release(releases, LastUse::Served);
         let probe = scene.probe_after(PROBE_INTERVAL);
@@ -385,6 +384,9 @@ fn a_shortage_that_releases_have_begun_to_relieve_raises_nothing() {
     scene.rivals = 10;
     scene.finish_after(ms(300), &probe);
     assert!(!scene.expects_slow_logins());
+    let probe = scene.probe_after(PROBE_INTERVAL);
+    scene.finish_after(ms(300), &probe);
+    assert!(scene.expects_slow_logins(), "the shortage has returned");
 }
 
 #[test]
@@ -405,21 +407,21 @@ fn the_late_logins_of_two_separate_stalls_raise_nothing() {
     let (mut scene, late) = Scene::clogged(1);
     scene.rivals = 10;
     scene.finish_after(ms(450), &late);
-    scene.release(1, LastUse::Served);
-    scene.now += ms(900);
-    let probe = scene.arrive(100);
-    assert_eq!(scene.finish_after(ms(450), &probe), []);
+    scene.now += ms(990);
+    scene.arrive(100);
+    let probe = scene.probe_after(ms(10));
+    scene.finish_after(ms(450), &probe);
     assert!(!scene.expects_slow_logins());
 }
 
 #[test]
 fn a_spell_goes_on_from_burst_to_burst_unless_releases_or_logins_have_kept_up() {
-    for (releases, between, rises) in [(0, None, true), (1, None, false), (0, Some(FAST), false)] {
+    for (releases, between, rises) in [(1, None, true), (2, None, false), (1, Some(FAST), false)] {
         let (mut scene, late) = Scene::clogged(2);
         scene.rivals = 10;
-        scene.finish_after(ms(450), &late);
-        let probe = scene.probe_after(ms(600));
-        scene.finish_after(ms(450), &probe);
+        let further = scene.finish_after(ms(450), &late);
+        scene.arrive(1);
+        scene.finish_after(ms(450), &further);
         scene.release(releases, LastUse::Served);
         scene.queue.leave((scene.requests, 0), scene.now);
         scene.now += ms(4_000);
@@ -436,21 +438,26 @@ fn a_spell_goes_on_from_burst_to_burst_unless_releases_or_logins_have_kept_up() 
 }
 
 #[test]
-fn a_login_that_times_out_drops_the_raised_time_and_admits_nobody() {
-    for (took, admitted) in [(300, 2), (550, 0)] {
+fn a_login_that_times_out_admits_nobody_and_drops_the_raised_time_unless_others_are_answered() {
+    for (took, answered, admitted, stays) in
+        [(300, 0, 2, true), (550, 0, 0, false), (550, 1, 0, true)]
+    {
         let (mut scene, next) = Scene::raised();
-        scene.now += ms(took);
-        assert_eq!(scene.end(&next[..1], LoginOutcome::Failed).len(), admitted);
-        assert_eq!(scene.expects_slow_logins(), admitted > 0);
+        if answered > 0 {
+            scene.finish_after(ms(300), &next[..answered]);
+        }
+        scene.now = next[1].at + ms(took);
+        assert_eq!(scene.end(&next[1..2], LoginOutcome::Failed).len(), admitted);
+        assert_eq!(scene.expects_slow_logins(), stays);
     }
 }
 
 #[test]
 fn a_spell_does_not_include_a_time_in_which_logins_timed_out() {
     let (mut scene, late) = Scene::clogged(100);
-    scene.finish_after(ms(450), &late[..1]);
+    let further = scene.finish_after(ms(450), &late[..1]);
     scene.now += ms(5_000);
-    scene.end(&late[1..], LoginOutcome::Failed);
+    scene.end(&further, LoginOutcome::Failed);
     let probe = scene.probe_after(Duration::ZERO);
     scene.finish_after(ms(450), &probe);
     assert!(!scene.expects_slow_logins());
@@ -460,7 +467,7 @@ fn a_spell_does_not_include_a_time_in_which_logins_timed_out() {
 fn probes_are_rarer_at_a_server_that_answers_slowly() {
     let (mut scene, late) = Scene::clogged(100);
     scene.finish_after(ms(300), &late);
-    assert_eq!(scene.probe_after(ms(600)), []);
+    assert_eq!(scene.probe_after(ms(900)), []);
     assert_eq!(scene.probe_after(ms(100)).len(), 1);
 }
 
