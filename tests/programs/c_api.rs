@@ -139,21 +139,22 @@ fn guarded_jobs_wait_for_each_other() {
     holder.acquire(portalock::Wait::Forever).unwrap();
     let args = |label| [server.url(), "job".into(), "200".into(), label, path(&journal)];
     let mut arrived = 0;
-    let start = |label: &str| {
+    let start = |(label, sight): (&str, &str)| {
         let args = args(label.to_owned());
-        let child = program.start(&args.each_ref().map(String::as_str));
+        let mut child = program.start(&args.each_ref().map(String::as_str));
+        let mut said = BufReader::new(child.stdout.take().unwrap());
+        // A job first makes a try, which the server would count as a waiter for a moment.
+        await_line(&mut said, "waits");
+        await_line(&mut said, sight);
         arrived += 1;
         server.await_waiters("job", arrived);
-        child
+        (child, said)
     };
-    let jobs = ["one", "two", "three"].map(start);
+    let jobs = [("one", "sees"), ("two", "sees one"), ("three", "sees two")].map(start);
     holder.release().unwrap();
-    let said = jobs.map(|job| job.wait_with_output().unwrap());
-    for outcome in &said {
-        assert!(outcome.status.success());
+    for (mut job, _said) in jobs {
+        assert!(job.wait().unwrap().success());
     }
-    let second = String::from_utf8_lossy(&said[1].stdout).into_owned();
-    assert!(second.contains("waits") && second.contains("sees one"), "{second}");
     let lines = std::fs::read_to_string(&journal).unwrap();
     let events: Vec<_> = lines.lines().map(|line| line.split(' ').next().unwrap()).collect();
     assert_eq!(events, ["enter", "leave"].repeat(3));
