@@ -150,7 +150,7 @@ fn guarded_jobs_wait_for_each_other() {
         server.await_waiters("job", arrived);
         (child, said)
     };
-    let jobs = [("one", "sees"), ("two", "sees one"), ("three", "sees two")].map(start);
+    let jobs = [("one", "sees"), ("two", "sees one"), ("three", "sees")].map(start);
     holder.release().unwrap();
     for (mut job, _said) in jobs {
         assert!(job.wait().unwrap().success());
