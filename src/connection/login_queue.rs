@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::login_times::{AnsweredLogin, LoginTimes, TOLERABLE_DELAY};
 use super::queue_flow::QueueFlow;
+use super::queue_order::{LockKey, QueueOrder, Rank};
 use super::session::{LoginOutcome, Stopped};
 use crate::protocol::Mutant;
 
@@ -23,9 +24,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const COUNTS_FOR: Duration = Duration::from_secs(10);
 /// A client that has needed no connection for this long has no part in an overload.
 const QUIET: Duration = Duration::from_secs(1);
-
-/// Identifies a request. The lowest rank is served first.
-pub type Rank = (u64, u64);
 
 /// The permission to open one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,9 +84,10 @@ pub struct LoginQueue<W, C> {
     /// Set if the latest answer has shown that the server can take more logins. That is outdated once
     /// the next answer is overdue.
     has_room_until: Option<Instant>,
-    waiting: BTreeMap<Rank, W>,
+    waiting: QueueOrder<W>,
     /// When the queue last ceased to be empty.
     formed_at: Instant,
+    flow_when_formed: QueueFlow,
     flow: QueueFlow,
     /// The answers for requests that were woken, and have not asked again yet.
     answers: BTreeMap<Rank, QueueAnswer<C>>,
@@ -111,8 +110,9 @@ impl<W: Clone, C> LoginQueue<W, C> {
             latest_id: None,
             latest_time: Duration::ZERO,
             has_room_until: None,
-            waiting: BTreeMap::new(),
+            waiting: QueueOrder::new(),
             formed_at: now,
+            flow_when_formed: QueueFlow::default(),
             flow: QueueFlow::default(),
             answers: BTreeMap::new(),
             woken: Vec::new(),
@@ -128,7 +128,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     /// Tells a request how it gets its connection. After `Wait`, the request is in the queue until
     /// it gets another answer or [leaves](Self::leave).
-    pub fn ask(&mut self, rank: Rank, waiter: &W, now: Instant) -> QueueAnswer<C> {
+    pub fn ask(&mut self, rank: Rank, lock: LockKey, waiter: &W, now: Instant) -> QueueAnswer<C> {
         self.forget_logins(|login| login.at + COUNTS_FOR <= now);
         let pause = now - std::mem::replace(&mut self.active_at, now);
         if let Some(answer) = self.answers.remove(&rank) {
@@ -142,24 +142,24 @@ impl<W: Clone, C> LoginQueue<W, C> {
             if !self.has_many_late(now) || Mutant::NeverQueueLogins.is_on() {
                 return QueueAnswer::LogIn(self.admit(rank, now));
             }
-            self.formed_at = now;
+            (self.formed_at, self.flow_when_formed) = (now, self.flow);
         }
-        if self.waiting.insert(rank, waiter.clone()).is_none() {
+        if self.waiting.insert(rank, lock, waiter.clone(), now) {
             self.flow.entered += 1;
         }
         if self.latest.at + self.probe_interval() <= now {
             self.admit_waiters(1, now);
         }
-        // The request that is served last keeps the time of the probes for all, so that the queue
-        // needs no timer of its own.
-        let next_look = self.is_last(rank).then_some(now + TOLERABLE_DELAY);
+        // The youngest request keeps the time of the probes for all, so that the queue needs no
+        // timer of its own.
+        let next_look = self.is_youngest(rank).then_some(now + TOLERABLE_DELAY);
         self.answers.remove(&rank).unwrap_or(QueueAnswer::Wait(next_look))
     }
 
     /// Admits a request that would otherwise have to give up, if the server keeps up with the
     /// logins. The queue is then long only because of a burst, and the request can still succeed.
     pub fn admit_urgent(&mut self, rank: Rank, now: Instant) {
-        if self.has_room_until.is_some_and(|until| now < until) && self.remove(rank) {
+        if self.has_room_until.is_some_and(|until| now < until) && self.remove(rank).is_some() {
             let admission = self.admit(rank, now);
             self.answers.insert(rank, QueueAnswer::LogIn(admission));
         }
@@ -167,7 +167,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     /// Removes a request. Returns a connection that it was given and has not fetched.
     pub fn leave(&mut self, rank: Rank, now: Instant) -> Option<C> {
-        self.flow.gave_up += u64::from(self.remove(rank));
+        self.flow.gave_up += u64::from(self.remove(rank).is_some());
         match self.answers.remove(&rank)? {
             QueueAnswer::Reuse(connection) => return Some(connection),
             QueueAnswer::LogIn(admission) => self.end_login(admission, LoginOutcome::Unused, now),
@@ -176,9 +176,14 @@ impl<W: Clone, C> LoginQueue<W, C> {
         None
     }
 
-    /// Gives an unused connection to the first request in the queue. Returns it if nobody waits.
+    /// Notes that the client has been granted a lock, so that a nested acquire may follow.
+    pub fn note_grant(&mut self, lock: LockKey, now: Instant) {
+        self.waiting.note_grant(lock, self.flow.since(self.flow_when_formed), now);
+    }
+
+    /// Gives an unused connection to the next request in the queue. Returns it if nobody waits.
     pub fn offer(&mut self, connection: C, last_use: LastUse) -> Option<C> {
-        let Some((rank, waiter)) = self.waiting.pop_first() else { return Some(connection) };
+        let Some((rank, waiter)) = self.remove_next() else { return Some(connection) };
         self.flow.served += u64::from(last_use == LastUse::Served);
         self.answers.insert(rank, QueueAnswer::Reuse(connection));
         self.woken.push(waiter);
@@ -315,26 +320,30 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     fn admit_waiters(&mut self, count: usize, now: Instant) {
         for _ in 0..count {
-            let Some((rank, waiter)) = self.waiting.pop_first() else { return };
+            let Some((rank, waiter)) = self.remove_next() else { return };
             let admission = self.admit(rank, now);
             self.answers.insert(rank, QueueAnswer::LogIn(admission));
             self.woken.push(waiter);
         }
     }
 
-    fn is_last(&self, rank: Rank) -> bool {
-        self.waiting.last_key_value().is_some_and(|(last, _)| *last == rank)
+    fn is_youngest(&self, rank: Rank) -> bool {
+        self.waiting.youngest().is_some_and(|(youngest, _)| youngest == rank)
     }
 
-    /// Returns whether the request was waiting. If it kept the time of the probes, another one takes
-    /// over.
-    fn remove(&mut self, rank: Rank) -> bool {
-        let was_last = self.is_last(rank);
-        let was_waiting = self.waiting.remove(&rank).is_some();
-        if was_last {
-            self.woken.extend(self.waiting.values().next_back().cloned());
+    fn remove_next(&mut self) -> Option<(Rank, W)> {
+        let rank = self.waiting.choose_next()?;
+        Some((rank, self.remove(rank)?))
+    }
+
+    /// Removes a waiting request. If it kept the time of the probes, another one takes over.
+    fn remove(&mut self, rank: Rank) -> Option<W> {
+        let was_youngest = self.is_youngest(rank);
+        let waiter = self.waiting.remove(rank);
+        if was_youngest {
+            self.woken.extend(self.waiting.youngest().map(|(_, next)| next.clone()));
         }
-        was_waiting
+        waiter
     }
 }
 

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::driver::Connection;
 use super::idle_connections::IdleConnections;
-use super::login_queue::{Admission, LastUse, LoginQueue, QueueAnswer, Rank};
+use super::login_queue::{Admission, LastUse, LoginQueue, QueueAnswer};
+use super::queue_order::{LockKey, Rank};
 use super::session::{LoginOutcome, Session};
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
@@ -35,7 +36,15 @@ impl Logins {
         Arc::new(Self { queues: Mutex::default(), generation: Generation::now() })
     }
 
-    /// Gives an unused connection to the first request that waits for its server. Returns it if
+    /// See [`LoginQueue::note_grant`]. In a cluster, the nested acquire may go to any node. This
+    /// wakes nobody, so the caller may hold the mutex of a lock object.
+    pub(super) fn note_grant(&self, granted: LockKey) {
+        for (_, queue) in lock(&self.queues).iter_mut() {
+            queue.note_grant(granted, Instant::now());
+        }
+    }
+
+    /// Gives an unused connection to the next request that waits for its server. Returns it if
     /// there is none.
     pub(super) fn offer(
         &self,
@@ -89,6 +98,7 @@ pub(crate) struct QueueEntry {
     pool: Arc<IdleConnections>,
     address: Address,
     rank: Rank,
+    lock: LockKey,
     waiter: Weak<dyn ConnectionWaiter>,
     connection: Option<Arc<Connection>>,
     login: Option<PendingLogin>,
@@ -103,10 +113,11 @@ impl QueueEntry {
         pool: &Arc<IdleConnections>,
         address: &Address,
         rank: Rank,
+        lock: LockKey,
         waiter: Weak<dyn ConnectionWaiter>,
     ) -> Self {
         let (pool, address) = (pool.clone(), address.clone());
-        Self { pool, address, rank, waiter, connection: None, login: None, has_queued: false }
+        Self { pool, address, rank, lock, waiter, connection: None, login: None, has_queued: false }
     }
 
     /// Returns the entry, unless the request now has to go to another server. The requests behind
@@ -124,7 +135,7 @@ impl QueueEntry {
         if self.connection.is_some() || self.login.is_some() {
             return Ok(());
         }
-        let ask = |queue: &mut Queue, now| queue.ask(self.rank, &self.waiter, now);
+        let ask = |queue: &mut Queue, now| queue.ask(self.rank, self.lock, &self.waiter, now);
         match self.pool.logins.change(&self.address, ask).0 {
             QueueAnswer::Reuse(connection) => self.connection = Some(connection),
             QueueAnswer::LogIn(admission) => {

@@ -22,6 +22,7 @@ mod orphans;
 mod pool;
 mod pooled_blocking;
 mod queue_flow;
+mod queue_order;
 mod quit;
 pub(crate) mod session;
 mod shared_connections;
@@ -33,6 +34,8 @@ pub(crate) use driver::caller::{Joiner, ReplyReader, Service, ServingThread};
 pub(crate) use driver::{Connection, SUSPENDED_AFTER};
 pub use login_queue::LastUse;
 #[cfg(feature = "simulation")]
-pub use login_queue::{Admission, LoginQueue, QueueAnswer, Rank};
+pub use login_queue::{Admission, LoginQueue, QueueAnswer};
 pub(crate) use logins::{ConnectionWaiter, MustWait, QueueEntry};
 pub(crate) use pool::{NewConnection, Pool};
+#[cfg(feature = "simulation")]
+pub use queue_order::Rank;

@@ -26,7 +26,11 @@ impl QueueFlow {
     /// Whether releases serve clearly fewer requests than arrive, or many give up. Only a flow of
     /// many requests shows that reliably.
     pub(super) fn falls_behind(self) -> bool {
-        self.served * 8 <= self.entered * 7 || self.gave_up * 8 > self.served
+        self.served * 8 <= self.entered * 7 || self.many_give_up()
+    }
+
+    pub(super) fn many_give_up(self) -> bool {
+        self.gave_up * 8 > self.served
     }
 
     /// Whether releases serve at most half of the requests.

@@ -45,6 +45,14 @@ impl World {
     }
 
     fn rest(&mut self, actor: usize) {
+        if self.setup.inner_actors.contains(&actor) {
+            self.actors[actor].doing = Doing::Idle(Moment::MAX);
+            if let Doing::Holding(until) = &mut self.actors[actor - 1].doing {
+                *until = self.now;
+                self.wake(actor - 1);
+            }
+            return;
+        }
         let Role { think: (least, most), starts, pace, .. } = self.setup.actors[actor];
         let until = match pace {
             Some(pace) => pace.next(starts, self.now),
@@ -259,6 +267,10 @@ impl World {
     }
 
     fn hold(&mut self, actor: usize) {
+        if self.setup.inner_actors.contains(&(actor + 1)) {
+            self.actors[actor].doing = Doing::Holding(Moment::MAX);
+            return self.begin(actor + 1);
+        }
         let (least, most) = self.setup.actors[actor].section;
         let until = self.now + self.dice.between(least, most);
         self.stats.sections += 1;
@@ -292,7 +304,10 @@ impl Driver for World {
         let now = self.time(actor).uptime;
         self.actors[actor].status.note(&notice, || now);
         match notice {
-            Notice::Granted { .. } => self.is_granted(actor, self.actors[actor].machine.token()),
+            Notice::Granted { .. } => {
+                self.tell_login_queue_of_grant(actor);
+                self.is_granted(actor, self.actors[actor].machine.token());
+            }
             // A waiter that goes into the line has not asked any member yet.
             Notice::Queued(_) if self.phase_of(actor) == Some(Phase::Waiting) => {
                 self.judge.queued(actor)

@@ -62,11 +62,12 @@ impl World {
     pub fn poll_login_queue(&mut self, actor: usize, join: &Join) -> Option<Input> {
         let entry = self.actors[actor].entry.as_ref().filter(|entry| entry.answer.is_none());
         let rank = entry?.rank;
+        let lock = self.setup.actors[actor].lock as u64;
         let answer = self.with_logins(self.host_of(actor), |logins, now| {
             if join.queueing == Queueing::Urgent {
                 logins.admit_urgent(rank, now);
             }
-            logins.ask(rank, &actor, now)
+            logins.ask(rank, lock, &actor, now)
         });
         if let QueueAnswer::Wait(until) = answer {
             self.must_not_queue_too_long(actor, join);
@@ -83,6 +84,14 @@ impl World {
         let is_late = limit.is_some_and(|limit| limit < self.time(actor).instant);
         if is_late && self.hosts[self.host_of(actor)].paused_for == 0 {
             self.judge.violates(format!("actor {actor} is still in the login queue"));
+        }
+    }
+
+    pub fn tell_login_queue_of_grant(&mut self, actor: usize) {
+        let (host, lock) = (self.host_of(actor), self.setup.actors[actor].lock as u64);
+        let now = self.instant(host);
+        if let Some(logins) = &mut self.hosts[host].logins {
+            logins.note_grant(lock, now);
         }
     }
 
@@ -130,7 +139,7 @@ impl World {
         }
     }
 
-    /// Gives a connection to the first acquire in the queue. Returns it if nobody waits.
+    /// Gives a connection to the next acquire in the queue. Returns it if nobody waits.
     pub fn offer_line(&mut self, host: usize, line: usize, last_use: LastUse) -> Option<usize> {
         self.with_logins(host, |logins, _| logins.offer(line, last_use))
     }

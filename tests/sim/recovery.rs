@@ -28,7 +28,10 @@ fn service(seed: u64, patience: Patience, hosts: usize, change: impl FnOnce(&mut
         pace: Some(pace),
         ..member(lock % hosts, 0, starts, WORK)
     };
-    let actors: Vec<_> = patience.stream(RATE, WORK).enumerate().map(role).collect();
+    start(seed, patience.stream(RATE, WORK).enumerate().map(role).collect(), hosts, change)
+}
+
+fn start(seed: u64, actors: Vec<Role>, hosts: usize, change: impl FnOnce(&mut Setup)) -> World {
     let mut world = arrivals::world(seed, actors, 60 * SECOND, |setup| {
         setup.hosts = hosts;
         setup.shares = vec![false; hosts];
@@ -40,6 +43,17 @@ fn service(seed: u64, patience: Patience, hosts: usize, change: impl FnOnce(&mut
     });
     world.start();
     world
+}
+
+/// Makes logins costly, and plans the fault for one second.
+fn disturb(setup: &mut Setup, fault: Fault, mutant: Option<Mutant>) {
+    // With RESP2, the same commands come in several packets.
+    let other = if setup.is_resp2 { COSTS.other / 3 } else { COSTS.other };
+    setup.costs = Some(Costs { other, ..COSTS });
+    // The judge has to allow for the server's backlog.
+    setup.queueing = 100 * MS;
+    setup.planned = vec![(DISTURBED_AT, fault, SECOND)];
+    setup.mutant = mutant;
 }
 
 struct Recovery {
@@ -57,15 +71,7 @@ fn recovery(
     hosts: usize,
     mutant: Option<Mutant>,
 ) -> Recovery {
-    let mut world = service(seed, patience, hosts, |setup| {
-        // With RESP2, the same commands come in several packets.
-        let other = if setup.is_resp2 { COSTS.other / 3 } else { COSTS.other };
-        setup.costs = Some(Costs { other, ..COSTS });
-        // The judge has to allow for the server's backlog.
-        setup.queueing = 100 * MS;
-        setup.planned = vec![(DISTURBED_AT, fault, SECOND)];
-        setup.mutant = mutant;
-    });
+    let mut world = service(seed, patience, hosts, |setup| disturb(setup, fault, mutant));
     let mut run_until = |until| {
         world.run_until(until, |_| false);
         let accepted = (1..world.network.next_id()).filter(|id| world.network[*id].has_spoken);
@@ -115,6 +121,39 @@ fn a_fleet_collapses_without_the_login_queue_or_if_it_takes_its_overload_for_a_s
             assert!(connections > 2 * RATE as usize, "{case}: {connections} connections");
         }
     }
+}
+
+/// Each request takes a second lock while it holds its first. Returns how many acquires fail.
+fn failures_with_nested_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
+    let timeout = SECOND + 500 * MS;
+    let roles = |(number, (_, pace, starts)): (usize, (Wait, Pace, Moment))| {
+        let waits = [Wait::For(span(timeout)); 2];
+        [2 * number, 2 * number + 1].map(|lock| Role {
+            lock,
+            waits,
+            pace: Some(pace),
+            ..member(0, 0, starts, WORK)
+        })
+    };
+    let requests = Patience::Timeout(2 * timeout).stream(RATE / 2, WORK);
+    let mut world = start(seed, requests.enumerate().flat_map(roles).collect(), 1, |setup| {
+        setup.inner_actors = (1..setup.actors.len()).step_by(2).collect();
+        disturb(setup, Fault::Stall, mutant);
+    });
+    world.run_until(DISTURBED_AT + 6 * SECOND, |_| false);
+    assert_eq!(world.judge.violation, None, "seed {seed}");
+    assert!(world.stats.sections > 0, "seed {seed}");
+    world.stats.failures + world.stats.timeouts
+}
+
+#[test]
+fn few_nested_acquires_fail_after_a_stall_unless_they_wait_at_the_end_of_the_queue() {
+    for seed in 1..=share_of(6) {
+        let failures = failures_with_nested_locks(seed, None);
+        assert!(failures < RATE / 20, "seed {seed}: {failures}");
+    }
+    let failures = failures_with_nested_locks(1, Some(Mutant::QueueNestedAcquiresLast));
+    assert!(failures > RATE / 2, "{failures}");
 }
 
 /// The round trip grows to `round_trip` from one moment to the next. Returns how many requests fail
@@ -190,6 +229,11 @@ fn a_client_that_keeps_needing_new_connections_adapts_to_uneven_logins() {
         world.setup.latency = NEAR;
         world.run_until(DISTURBED_AT, |_| false);
         world.setup.latency = uneven;
+        // Without ids, the client has to wait for a slow spell to last, and acquires can fail meanwhile.
+        if ids == Ids::Untold {
+            world.run_until(DISTURBED_AT + 5 * SECOND, |_| false);
+            (world.stats.failures, world.stats.timeouts) = (0, 0);
+        }
         world.run_until(END, |_| false);
         let failures = world.stats.failures + world.stats.timeouts;
         assert_eq!((failures, world.judge.violation), (0, None), "seed {seed}, {ids:?}");

@@ -1,6 +1,6 @@
 //! The setup of a run. It is drawn from the seed before the run starts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +38,9 @@ pub struct Setup {
     pub costs: Option<Costs>,
     /// Whether a TCP handshake shows only the way to a proxy on the same host.
     pub has_local_proxy: bool,
+    /// The actors whose acquire is nested in that of the previous actor. Each begins at that actor's
+    /// grant, and that actor releases when the inner one has finished.
+    pub inner_actors: BTreeSet<usize>,
     /// The bytes that are added to the name of each lock.
     pub name_padding: usize,
     /// How long a pipeline may wait for those of other locks on its connection.
@@ -146,6 +149,7 @@ impl Setup {
             buffers: Buffers::SMALL,
             costs: None,
             has_local_proxy: false,
+            inner_actors: BTreeSet::new(),
             name_padding: 0,
             queueing: 0,
             answer_timeout: dice.pick(&[SECOND, 5 * SECOND]),

@@ -39,7 +39,7 @@ impl Scene {
     }
 
     fn ask(&mut self, request: u64) -> QueueAnswer<u64> {
-        self.queue.ask((request, 0), &request, self.now)
+        self.queue.ask((request, 0), request, &request, self.now)
     }
 
     fn admitted(&mut self, requests: impl IntoIterator<Item = u64>) -> Vec<Admission> {
@@ -183,12 +183,23 @@ fn probes_are_rarer_while_releases_shorten_the_queue() {
 }
 
 #[test]
-fn the_last_request_keeps_the_time_of_the_probes() {
+fn the_youngest_request_keeps_the_time_of_the_probes() {
     let (mut scene, _) = Scene::clogged(3);
     assert_eq!(scene.ask(11), QueueAnswer::Wait(None));
     scene.queue.leave((12, 0), scene.now);
     assert_eq!(scene.queue.take_woken(), [11]);
     assert!(matches!(scene.ask(11), QueueAnswer::Wait(Some(_))));
+}
+
+#[test]
+fn a_request_that_goes_ahead_passes_on_the_time_of_the_probes() {
+    let (mut scene, _) = Scene::clogged(3);
+    scene.queue.note_grant(0, scene.now);
+    scene.arrive(1);
+    scene.queue.offer(77, LastUse::Served);
+    assert_eq!(scene.queue.take_woken(), [12, 13]);
+    assert_eq!(scene.ask(13), QueueAnswer::Reuse(77));
+    assert!(matches!(scene.ask(12), QueueAnswer::Wait(Some(_))));
 }
 
 #[test]

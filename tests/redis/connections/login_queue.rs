@@ -107,6 +107,26 @@ fn a_release_hands_its_connection_to_an_acquire_in_the_queue() {
 }
 
 #[test]
+fn a_nested_acquire_does_not_wait_behind_the_whole_queue() {
+    let scene = Clogged::new(ClientOptions::new());
+    let mut inner_locks = Vec::new();
+    let mut holder = &scene.held;
+    // The client has one usable connection, which passes from each holder to the next. A probe can
+    // admit an inner acquire first, whose login then hangs. So this may need a few rounds.
+    for round in 0..WAITERS / 10 {
+        holder.release().unwrap();
+        let inner_holds = || inner_locks.iter().any(Lock::is_held);
+        assert!(wait_until(LONG, || scene.granted() == 1 || inner_holds()));
+        let Some(outer) = scene.waiters.iter().find(|waiter| waiter.is_held()) else { return };
+        let inner = lock(&scene.client, &format!("inner{round}"));
+        inner.start_acquire(None, Wait::Forever, Some(Box::new(|_| {}))).unwrap();
+        inner_locks.push(inner);
+        holder = outer;
+    }
+    panic!("only outer acquires have got the connection");
+}
+
+#[test]
 fn with_a_pool_size_of_zero_no_connection_is_handed_over() {
     let mut options = ClientOptions::new();
     options.pool_size(0).unwrap();

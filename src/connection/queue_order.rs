@@ -1,0 +1,204 @@
+//! The order in which a login queue serves its requests.
+//!
+//! The oldest request normally comes first. That alone would fail a program that acquires a lock
+//! while it holds another. Each outer lock would occupy a connection while its inner acquire waits
+//! at the end of the queue, and all further connections would go to further outer locks. The client
+//! cannot see which acquires are nested, but an inner one always follows a grant. So after each
+//! grant, one request that arrives soon may go ahead.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+
+use super::queue_flow::QueueFlow;
+use crate::protocol::Mutant;
+
+/// A request that arrives this soon after a grant is probably nested in it. A longer time would let
+/// many other requests go ahead, and the oldest ones would time out because of them.
+const NESTED_AT_ONCE: Duration = Duration::from_millis(2);
+/// This also covers a program that works between its two acquires.
+const NESTED_AFTER_WORK: Duration = Duration::from_millis(200);
+
+/// Identifies a request. An older request has a lower rank.
+pub type Rank = (u64, u64);
+
+/// Identifies a lock, by a hash of its name.
+pub type LockKey = u64;
+
+pub(super) struct QueueOrder<W> {
+    waiters: BTreeMap<Rank, (LockKey, W)>,
+    by_lock: BTreeSet<(LockKey, Rank)>,
+    /// Until when a request may go ahead, for each grant that none has followed yet.
+    grants: VecDeque<Instant>,
+    /// The locks of the requests that may go ahead. The oldest request for such a lock goes in their
+    /// place, so that the waiters for one lock keep their order.
+    ahead: VecDeque<LockKey>,
+}
+
+impl<W> QueueOrder<W> {
+    pub(super) fn new() -> Self {
+        Self {
+            waiters: BTreeMap::new(),
+            by_lock: BTreeSet::new(),
+            grants: VecDeque::new(),
+            ahead: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.waiters.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiters.is_empty()
+    }
+
+    pub(super) fn youngest(&self) -> Option<(Rank, &W)> {
+        self.waiters.last_key_value().map(|(rank, (_, waiter))| (*rank, waiter))
+    }
+
+    /// Returns whether the request is new.
+    pub(super) fn insert(&mut self, rank: Rank, lock: LockKey, waiter: W, now: Instant) -> bool {
+        let is_new = self.waiters.insert(rank, (lock, waiter)).is_none();
+        self.by_lock.insert((lock, rank));
+        // A request that gives up stays in `ahead`, which must not grow while nobody is served.
+        if is_new && self.ahead.len() < self.len() {
+            self.forget_old_grants(now);
+            if self.grants.pop_front().is_some() {
+                self.ahead.push_back(lock);
+            }
+        }
+        is_new
+    }
+
+    pub(super) fn remove(&mut self, rank: Rank) -> Option<W> {
+        let (lock, waiter) = self.waiters.remove(&rank)?;
+        self.by_lock.remove(&(lock, rank));
+        if self.is_empty() {
+            *self = Self::new();
+        }
+        Some(waiter)
+    }
+
+    /// `flow` is the queue's flow since it formed.
+    pub(super) fn note_grant(&mut self, lock: LockKey, flow: QueueFlow, now: Instant) {
+        if self.is_empty() || Mutant::QueueNestedAcquiresLast.is_on() {
+            return;
+        }
+        // A wrong guess costs little once many requests give up anyway. A missed inner acquire costs
+        // most if its outer lock holds up other requests.
+        let is_generous = flow.many_give_up() || self.oldest_for(lock).is_some();
+        self.forget_old_grants(now);
+        self.grants.push_back(now + if is_generous { NESTED_AFTER_WORK } else { NESTED_AT_ONCE });
+    }
+
+    /// Chooses the request to serve, which the caller then has to remove.
+    pub(super) fn choose_next(&mut self) -> Option<Rank> {
+        while let Some(lock) = self.ahead.pop_front() {
+            if let Some(rank) = self.oldest_for(lock) {
+                return Some(rank);
+            }
+        }
+        self.waiters.keys().next().copied()
+    }
+
+    fn oldest_for(&self, lock: LockKey) -> Option<Rank> {
+        let (its_lock, rank) = self.by_lock.range((lock, Rank::default())..).next()?;
+        (*its_lock == lock).then_some(*rank)
+    }
+
+    fn forget_old_grants(&mut self, now: Instant) {
+        while self.grants.front().is_some_and(|until| *until < now) {
+            self.grants.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FAILING: QueueFlow = QueueFlow { entered: 9, served: 7, gave_up: 1 };
+    const WORKING: QueueFlow = QueueFlow { served: 8, ..FAILING };
+
+    /// The requests are numbered from 1, and wait for these locks.
+    fn waiting_for(locks: &[LockKey], now: Instant) -> QueueOrder<()> {
+        let mut order = QueueOrder::new();
+        for (request, lock) in (1..).zip(locks) {
+            order.insert((request, 0), *lock, (), now);
+        }
+        order
+    }
+
+    fn serve_all(order: &mut QueueOrder<()>) -> Vec<u64> {
+        let next = || {
+            let rank = order.choose_next()?;
+            order.remove(rank).map(|()| rank.0)
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn each_grant_lets_one_new_request_go_ahead() {
+        let now = Instant::now();
+        let mut order = waiting_for(&[1, 2], now);
+        order.note_grant(8, WORKING, now);
+        order.note_grant(9, WORKING, now);
+        for request in [2, 3, 4, 5] {
+            order.insert((request, 0), request, (), now);
+        }
+        assert_eq!(serve_all(&mut order), [3, 4, 1, 2, 5]);
+    }
+
+    #[test]
+    fn a_later_request_goes_ahead_only_if_many_give_up_or_others_want_the_granted_lock() {
+        for (granted, flow, after, first) in [
+            (9, WORKING, 2, 2),
+            (9, WORKING, 3, 1),
+            (9, FAILING, 200, 2),
+            (1, WORKING, 200, 2),
+            (1, FAILING, 201, 1),
+        ] {
+            let now = Instant::now();
+            let mut order = waiting_for(&[1], now);
+            order.note_grant(granted, flow, now);
+            order.insert((2, 0), 2, (), now + Duration::from_millis(after));
+            assert_eq!(serve_all(&mut order)[0], first, "{granted}, {flow:?}, {after}");
+        }
+    }
+
+    #[test]
+    fn waiters_for_one_lock_keep_their_order() {
+        let now = Instant::now();
+        let mut order = waiting_for(&[8, 7, 7], now);
+        order.note_grant(9, WORKING, now);
+        order.insert((4, 0), 7, (), now);
+        assert_eq!(serve_all(&mut order), [2, 1, 3, 4]);
+    }
+
+    #[test]
+    fn grants_before_the_queue_formed_let_nobody_go_ahead() {
+        let now = Instant::now();
+        let mut order = waiting_for(&[1], now);
+        order.note_grant(9, WORKING, now);
+        serve_all(&mut order);
+        order.note_grant(9, WORKING, now);
+        for request in [3, 2] {
+            order.insert((request, 0), request, (), now);
+        }
+        assert_eq!(serve_all(&mut order), [2, 3]);
+    }
+
+    #[test]
+    fn neither_grants_nor_requests_that_give_up_pile_up() {
+        let mut now = Instant::now();
+        let mut order = waiting_for(&[1_000, 999], now);
+        for request in 3..100 {
+            now += NESTED_AT_ONCE * 2;
+            order.note_grant(0, WORKING, now);
+            order.insert((request, 0), request, (), now);
+            order.remove((request, 0));
+        }
+        assert_eq!((order.grants.len(), order.ahead.len(), order.by_lock.len()), (1, 3, 2));
+        assert_eq!(serve_all(&mut order), [1, 2]);
+    }
+}
