@@ -181,7 +181,8 @@ impl Server {
 
     fn launch(&mut self) -> bool {
         let mut child = self.spawn(&[]);
-        let up = wait_until(Duration::from_secs(30), || self.ping().is_ok() || is_over(&mut child));
+        // A server with `key-load-delay` can take minutes to load its keys on a busy machine.
+        let up = wait_until(10 * process::LONG, || self.ping().is_ok() || is_over(&mut child));
         let up = up && !is_over(&mut child);
         self.child = Some(child);
         up
