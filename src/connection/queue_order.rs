@@ -17,6 +17,9 @@ use crate::protocol::Mutant;
 const NESTED_AT_ONCE: Duration = Duration::from_millis(2);
 /// This also covers a program that works between its two acquires.
 const NESTED_AFTER_WORK: Duration = Duration::from_millis(200);
+/// After this many requests have gone ahead in a row, the oldest one is served. A loop that acquires
+/// again after each release looks like endless nesting, and would otherwise starve all others.
+const MOST_AHEAD_IN_A_ROW: u32 = 2;
 
 /// Identifies a request. An older request has a lower rank.
 pub type Rank = (u64, u64);
@@ -32,6 +35,7 @@ pub(super) struct QueueOrder<W> {
     /// The locks of the requests that may go ahead. The oldest request for such a lock goes in their
     /// place, so that the waiters for one lock keep their order.
     ahead: VecDeque<LockKey>,
+    ahead_in_a_row: u32,
 }
 
 impl<W> QueueOrder<W> {
@@ -41,6 +45,7 @@ impl<W> QueueOrder<W> {
             by_lock: BTreeSet::new(),
             grants: VecDeque::new(),
             ahead: VecDeque::new(),
+            ahead_in_a_row: 0,
         }
     }
 
@@ -93,11 +98,15 @@ impl<W> QueueOrder<W> {
 
     /// Chooses the request to serve, which the caller then has to remove.
     pub(super) fn choose_next(&mut self) -> Option<Rank> {
-        while let Some(lock) = self.ahead.pop_front() {
+        while self.ahead_in_a_row < MOST_AHEAD_IN_A_ROW
+            && let Some(lock) = self.ahead.pop_front()
+        {
             if let Some(rank) = self.oldest_for(lock) {
+                self.ahead_in_a_row += 1;
                 return Some(rank);
             }
         }
+        self.ahead_in_a_row = 0;
         self.waiters.keys().next().copied()
     }
 
@@ -164,6 +173,17 @@ mod tests {
             order.insert((2, 0), 2, (), now + Duration::from_millis(after));
             assert_eq!(serve_all(&mut order)[0], first, "{granted}, {flow:?}, {after}");
         }
+    }
+
+    #[test]
+    fn a_loop_of_acquires_does_not_starve_the_oldest_requests() {
+        let now = Instant::now();
+        let mut order = waiting_for(&[1, 2], now);
+        for request in 3..8 {
+            order.note_grant(request, WORKING, now);
+            order.insert((request, 0), request, (), now);
+        }
+        assert_eq!(serve_all(&mut order), [3, 4, 1, 5, 6, 2, 7]);
     }
 
     #[test]
