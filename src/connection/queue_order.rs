@@ -19,7 +19,7 @@ const NESTED_AT_ONCE: Duration = Duration::from_millis(2);
 const NESTED_AFTER_WORK: Duration = Duration::from_millis(200);
 /// After this many requests have gone ahead in a row, the oldest one is served. A loop that acquires
 /// again after each release looks like endless nesting, and would otherwise starve all others.
-const MOST_AHEAD_IN_A_ROW: u32 = 2;
+const MOST_AHEAD_IN_A_ROW: u32 = 4;
 
 /// Identifies a request. An older request has a lower rank.
 pub type Rank = (u64, u64);
@@ -179,11 +179,11 @@ mod tests {
     fn a_loop_of_acquires_does_not_starve_the_oldest_requests() {
         let now = Instant::now();
         let mut order = waiting_for(&[1, 2], now);
-        for request in 3..8 {
+        for request in 3..12 {
             order.note_grant(request, WORKING, now);
             order.insert((request, 0), request, (), now);
         }
-        assert_eq!(serve_all(&mut order), [3, 4, 1, 5, 6, 2, 7]);
+        assert_eq!(serve_all(&mut order), [3, 4, 5, 6, 1, 7, 8, 9, 10, 2, 11]);
     }
 
     #[test]
