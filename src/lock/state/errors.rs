@@ -62,6 +62,11 @@ pub(super) fn login_queue_error(waited: Duration) -> Error {
     Error::new(Status::Unresponsive, text)
 }
 
+/// Adds the cause to the error of a request that has spent part of its time in the login queue.
+pub(super) fn after_login_queue(error: &Error) -> Error {
+    Error::new(error.status(), format!("{error}; {SLOW_LOGINS}"))
+}
+
 pub(super) fn orphan_error() -> Error {
     let why = "a reservation from an earlier attempt was not removed in time";
     Error::new(Status::Server, format!("it is unclear whether the lock is held: {why}"))

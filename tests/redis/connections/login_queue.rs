@@ -96,6 +96,20 @@ fn an_acquire_that_gives_up_in_the_queue_blames_the_server_and_not_the_holder() 
 }
 
 #[test]
+fn an_acquire_whose_login_is_late_after_its_wait_in_the_queue_names_the_same_cause() {
+    let scene = Clogged::new(ClientOptions::new());
+    scene.waiters.iter().for_each(Lock::cancel);
+    // The acquire is now first in the queue, so it becomes the next probe.
+    let probe = lock(&scene.client, "probe");
+    let mut error = None;
+    let was_admitted = || {
+        let message = error.insert(failure(probe.acquire(wait(1_500)))).message();
+        message.contains("has not answered") && message.contains(SLOW)
+    };
+    assert!(wait_until(LONG, was_admitted), "{error:?}");
+}
+
+#[test]
 fn a_release_hands_its_connection_to_an_acquire_in_the_queue() {
     let scene = Clogged::new(ClientOptions::new());
     assert_eq!(scene.granted(), 0);
