@@ -39,7 +39,7 @@ impl Logins {
     /// See [`LoginQueue::note_grant`]. In a cluster, the nested acquire may go to any node. This
     /// wakes nobody, so the caller may hold the mutex of a lock object.
     pub(super) fn note_grant(&self, granted: LockKey) {
-        for (_, queue) in lock(&self.queues).iter_mut() {
+        for (_, queue) in lock(&self.queues).iter_mut().filter(|(_, queue)| queue.waiters() > 0) {
             queue.note_grant(granted, Instant::now());
         }
     }
