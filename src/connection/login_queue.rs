@@ -84,6 +84,10 @@ pub struct LoginQueue<W, C> {
     /// Set if the latest answer has shown that the server can take more logins. That is outdated once
     /// the next answer is overdue.
     has_room_until: Option<Instant>,
+    /// Whether the next probe need not wait, because the latest login has been answered, and other
+    /// clients have not disturbed it. One login at a time then does no harm, whereas a pause can
+    /// stop all work: with nested locks, the waiters' outer locks may occupy every connection.
+    is_probe_due: bool,
     waiting: QueueOrder<W>,
     /// When the queue last ceased to be empty.
     formed_at: Instant,
@@ -110,6 +114,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             latest_id: None,
             latest_time: Duration::ZERO,
             has_room_until: None,
+            is_probe_due: false,
             waiting: QueueOrder::new(),
             formed_at: now,
             flow_when_formed: QueueFlow::default(),
@@ -147,7 +152,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
         if self.waiting.insert(rank, lock, waiter.clone(), now) {
             self.flow.entered += 1;
         }
-        if self.latest.at + self.probe_interval() <= now {
+        if self.is_probe_due || self.latest.at + self.probe_interval() <= now {
             self.admit_waiters(1, now);
         }
         // The youngest request keeps the time of the probes for all, so that the queue needs no
@@ -270,6 +275,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
         id: Option<u64>,
         now: Instant,
     ) -> usize {
+        let of_others = logins_between(self.latest_id, id);
         (self.latest_id, self.latest_time) = (id, took);
         self.times.note_login(took, now);
         let flow = self.flow.since(login.flow);
@@ -294,10 +300,14 @@ impl<W: Clone, C> LoginQueue<W, C> {
         } else {
             0
         };
+        // The client's own logins end with the latest one, so they cannot disturb the next.
+        self.is_probe_due |= login == self.latest
+            && self.times.is_undisturbed(AnsweredLogin { ahead: of_others, ..answered });
         let has_room = more > 0 || self.times.is_undisturbed(answered);
         self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
         // Only a further login can confirm a spell, and a burst may be over before the next probe.
-        more.max(usize::from(begins_spell && flow.is_starved()))
+        let tests_spell = begins_spell && flow.is_starved();
+        more.max(usize::from(self.is_probe_due || tests_spell))
     }
 
     fn has_many_late(&self, now: Instant) -> bool {
@@ -314,6 +324,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
         self.latest = Admission { at: now, rank, flow: self.flow, after_id: self.latest_id };
+        self.is_probe_due = false;
         self.logins.insert(self.latest, COUNTS_FOR);
         self.latest
     }

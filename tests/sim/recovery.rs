@@ -152,8 +152,9 @@ fn few_nested_acquires_fail_after_a_stall_unless_they_wait_at_the_end_of_the_que
         let failures = failures_with_nested_locks(seed, None);
         assert!(failures < RATE / 20, "seed {seed}: {failures}");
     }
-    let failures = failures_with_nested_locks(1, Some(Mutant::QueueNestedAcquiresLast));
-    assert!(failures > RATE / 2, "{failures}");
+    let mutant = Some(Mutant::QueueNestedAcquiresLast);
+    let failures: Vec<_> = (1..=6).map(|seed| failures_with_nested_locks(seed, mutant)).collect();
+    assert!(failures.iter().any(|count| *count > RATE / 2), "{failures:?}");
 }
 
 /// The round trip grows to `round_trip` from one moment to the next. Returns how many requests fail

@@ -183,6 +183,26 @@ fn probes_are_rarer_while_releases_shorten_the_queue() {
 }
 
 #[test]
+fn one_login_follows_the_other_unless_other_clients_disturb_them() {
+    for (rivals, probes) in [(0, 1), (1_000, 0)] {
+        let (mut scene, late) = Scene::clogged(100);
+        scene.rivals = rivals;
+        scene.release(60, LastUse::Served);
+        assert_eq!(scene.finish_after(ms(500), &late[..7]), [], "one is still under way");
+        let probe = scene.finish_after(ms(500), &late[7..]);
+        assert_eq!(probe.len(), probes, "{rivals}");
+    }
+}
+
+#[test]
+fn a_probe_that_is_due_goes_to_the_next_request_if_nobody_waits() {
+    let (mut scene, late) = Scene::clogged(0);
+    scene.rivals = 0;
+    assert_eq!(scene.finish_after(ms(500), &late), []);
+    assert_eq!(scene.arrive(100).len(), 1);
+}
+
+#[test]
 fn the_youngest_request_keeps_the_time_of_the_probes() {
     let (mut scene, _) = Scene::clogged(3);
     assert_eq!(scene.ask(11), QueueAnswer::Wait(None));
