@@ -77,6 +77,7 @@ pub struct LoginQueue<W, C> {
     /// When a request last asked for a connection, or a login last ended.
     active_at: Instant,
     latest: Admission,
+    is_latest_answered: bool,
     /// The id of the connection that has logged in last.
     latest_id: Option<u64>,
     /// How long the latest login has taken to be answered or to time out.
@@ -84,10 +85,6 @@ pub struct LoginQueue<W, C> {
     /// Set if the latest answer has shown that the server can take more logins. That is outdated once
     /// the next answer is overdue.
     has_room_until: Option<Instant>,
-    /// Whether the next probe need not wait, because the latest login has been answered, and other
-    /// clients have not disturbed it. One login at a time then does no harm, whereas a pause can
-    /// stop all work: with nested locks, the waiters' outer locks may occupy every connection.
-    is_probe_due: bool,
     waiting: QueueOrder<W>,
     /// When the queue last ceased to be empty.
     formed_at: Instant,
@@ -111,10 +108,10 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 flow: QueueFlow::default(),
                 after_id: None,
             },
+            is_latest_answered: false,
             latest_id: None,
             latest_time: Duration::ZERO,
             has_room_until: None,
-            is_probe_due: false,
             waiting: QueueOrder::new(),
             formed_at: now,
             flow_when_formed: QueueFlow::default(),
@@ -144,7 +141,9 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 self.logins.retain(|_, enough| pause < *enough);
             }
             self.times.note_empty_queue(self.flow);
-            if !self.has_many_late(now) || Mutant::NeverQueueLogins.is_on() {
+            // A program that needs one connection at a time cannot overload a server.
+            let is_harmless = self.is_latest_answered || !self.has_many_late(now);
+            if is_harmless || Mutant::NeverQueueLogins.is_on() {
                 return QueueAnswer::LogIn(self.admit(rank, now));
             }
             (self.formed_at, self.flow_when_formed) = (now, self.flow);
@@ -152,7 +151,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
         if self.waiting.insert(rank, lock, waiter.clone(), now) {
             self.flow.entered += 1;
         }
-        if self.is_probe_due || self.latest.at + self.probe_interval() <= now {
+        if self.latest.at + self.probe_interval() <= now {
             self.admit_waiters(1, now);
         }
         // The youngest request keeps the time of the probes for all, so that the queue needs no
@@ -300,14 +299,16 @@ impl<W: Clone, C> LoginQueue<W, C> {
         } else {
             0
         };
-        // The client's own logins end with the latest one, so they cannot disturb the next.
-        self.is_probe_due |= login == self.latest
+        // With nested locks, no release may come until a waiter has logged in. So the next probe
+        // follows at once, unless other clients keep the server busy with their logins.
+        self.is_latest_answered |= login == self.latest;
+        let is_probe_due = login == self.latest
             && self.times.is_undisturbed(AnsweredLogin { ahead: of_others, ..answered });
         let has_room = more > 0 || self.times.is_undisturbed(answered);
         self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
         // Only a further login can confirm a spell, and a burst may be over before the next probe.
         let tests_spell = begins_spell && flow.is_starved();
-        more.max(usize::from(self.is_probe_due || tests_spell))
+        more.max(usize::from(is_probe_due || tests_spell))
     }
 
     fn has_many_late(&self, now: Instant) -> bool {
@@ -324,7 +325,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
         self.latest = Admission { at: now, rank, flow: self.flow, after_id: self.latest_id };
-        self.is_probe_due = false;
+        self.is_latest_answered = false;
         self.logins.insert(self.latest, COUNTS_FOR);
         self.latest
     }

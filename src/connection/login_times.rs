@@ -92,9 +92,10 @@ impl LoginTimes {
             raised.confirmed_at = now;
         }
         raised.recent = (raised.recent * 3 + took) / 4;
-        // An overload can look like a slow server, but it shows once more logins make it much
-        // worse. The client would keep it going if it went on expecting the longer time.
-        if is_surge(raised.recent, raised.time) || raised.confirmed_at + LASTING <= now {
+        // An overload can look like a slow server, but it shows once more logins make it worse. The
+        // client would keep it going if it went on expecting the longer time.
+        let is_worse = raised.recent > raised.time * 3 / 2 + TOLERABLE_DELAY;
+        if is_worse || raised.confirmed_at + LASTING <= now {
             self.raised = None;
         }
     }
@@ -111,8 +112,9 @@ impl LoginTimes {
         let is_needed = self.is_needed(login);
         let slowest = self.slow_spell.as_ref().map_or(took, |spell| spell.slowest.max(took));
         // If the logins get clearly faster, holding back helps. A much slower one has met a stall.
-        self.slow_spell
-            .take_if(|spell| took * 4 < spell.fastest * 3 || is_surge(took, spell.slowest));
+        self.slow_spell.take_if(|spell| {
+            took * 4 < spell.fastest * 3 || took > spell.slowest * 3 + TOLERABLE_DELAY
+        });
         let spell = self.slow_spell.get_or_insert(SlowSpell {
             since: now,
             flow,
@@ -135,11 +137,14 @@ impl LoginTimes {
         let crowd = PATIENCE_PER_LOGIN * login.ahead.unwrap_or(0).min(LARGE_CROWD) as u32;
         let outlasts_backlog = length >= LASTING.max(average * 3).max(crowd);
         let is_short = flow.since(spell.flow).falls_behind();
-        let rises = is_proven || (outlasts_backlog && is_short && login.flow.falls_behind());
+        // Logins that are much slower than the spell's fastest have probably met a growing backlog.
+        let is_steady = average < spell.fastest * 2 + TOLERABLE_DELAY;
+        let is_plausible = is_short && is_steady;
+        let rises = is_proven || (outlasts_backlog && is_plausible && login.flow.falls_behind());
         if rises {
             self.raised = Some(Raised { time: average, recent: average, confirmed_at: now });
         }
-        if rises || (outlasts_backlog && !is_short) {
+        if rises || (outlasts_backlog && !is_plausible) {
             self.slow_spell = None;
         }
         rises
@@ -201,8 +206,4 @@ impl LoginTimes {
     pub(super) fn expected(&self) -> Duration {
         self.known().unwrap_or(FIRST_GUESS).max(self.round_trip * ROUND_TRIPS)
     }
-}
-
-fn is_surge(took: Duration, before: Duration) -> bool {
-    took > before * 3 + TOLERABLE_DELAY
 }

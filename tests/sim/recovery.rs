@@ -123,6 +123,23 @@ fn a_fleet_collapses_without_the_login_queue_or_if_it_takes_its_overload_for_a_s
     }
 }
 
+/// The fleet's cold start has already made the logins late, so the stall prolongs a slow spell.
+#[test]
+fn a_fleet_that_takes_its_backlog_for_a_slow_server_still_recovers() {
+    for seed in 1..=share_of(3) {
+        let mut world = service(seed, PATIENCES[0], 10, |setup| {
+            setup.is_resp2 = true;
+            disturb(setup, Fault::Stall, None);
+        });
+        world.run_until(17 * SECOND, |_| false);
+        let before = world.stats.sections;
+        world.run_until(20 * SECOND, |_| false);
+        let grants = (world.stats.sections - before) / 3;
+        assert_eq!(world.judge.violation, None, "seed {seed}");
+        assert!(grants >= RATE * 9 / 10, "seed {seed}: {grants} grants");
+    }
+}
+
 /// Each request takes a second lock while it holds its first. Returns how many acquires fail.
 fn failures_with_nested_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
     let timeout = SECOND + 500 * MS;

@@ -195,10 +195,13 @@ fn one_login_follows_the_other_unless_other_clients_disturb_them() {
 }
 
 #[test]
-fn a_probe_that_is_due_goes_to_the_next_request_if_nobody_waits() {
-    let (mut scene, late) = Scene::clogged(0);
-    scene.rivals = 0;
-    assert_eq!(scene.finish_after(ms(500), &late), []);
+fn a_program_that_needs_one_connection_at_a_time_never_waits() {
+    let mut scene = Scene::warm(FAST);
+    for _ in 0..3 * MANY_LOGINS {
+        let login = scene.arrive(1);
+        assert_eq!(login.len(), 1);
+        scene.finish_after(ms(250), &login);
+    }
     assert_eq!(scene.arrive(100).len(), 1);
 }
 
@@ -503,8 +506,8 @@ fn probes_are_rarer_at_a_server_that_answers_slowly() {
 }
 
 #[test]
-fn a_raised_time_is_dropped_if_more_logins_are_much_slower() {
-    for (took, logins, stays) in [(1_000, 8, true), (2_000, 1, true), (2_000, 3, false)] {
+fn a_raised_time_is_dropped_if_more_logins_are_clearly_slower() {
+    for (took, logins, stays) in [(600, 8, true), (1_500, 1, true), (1_000, 3, false)] {
         let (mut scene, next) = Scene::raised();
         scene.finish_after(ms(took), &next[..logins]);
         assert_eq!(scene.expects_slow_logins(), stays, "{logins} of {took} ms");
