@@ -78,6 +78,8 @@ pub struct LoginQueue<W, C> {
     active_at: Instant,
     latest: Admission,
     is_latest_answered: bool,
+    /// When the newest of the answered logins was admitted, and how long it took.
+    newest_answered: (Instant, Duration),
     /// The id of the connection that has logged in last.
     latest_id: Option<u64>,
     /// How long the latest login has taken to be answered or to time out.
@@ -109,6 +111,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 after_id: None,
             },
             is_latest_answered: false,
+            newest_answered: (now, Duration::ZERO),
             latest_id: None,
             latest_time: Duration::ZERO,
             has_room_until: None,
@@ -276,14 +279,19 @@ impl<W: Clone, C> LoginQueue<W, C> {
     ) -> usize {
         let of_others = logins_between(self.latest_id, id);
         (self.latest_id, self.latest_time) = (id, took);
-        self.times.note_login(took, now);
+        let (newest_at, its_time) = self.newest_answered;
+        let is_outlier = login.at < newest_at && took > its_time * 2;
+        if login.at >= newest_at {
+            self.newest_answered = (login.at, took);
+        }
         let flow = self.flow.since(login.flow);
         let ahead = if Mutant::IgnoreOtherLogins.is_on() {
             Some(0)
         } else {
             logins_between(login.after_id, id)
         };
-        let answered = AnsweredLogin { took, ahead, flow };
+        let answered = AnsweredLogin { took, ahead, is_outlier, flow };
+        self.times.note_login(answered, now);
         let begins_spell = !self.times.has_slow_spell();
         let more = if !self.times.is_late(took) {
             // A server works through its backlog in order. So an earlier login that is still

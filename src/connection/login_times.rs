@@ -31,6 +31,9 @@ pub(super) struct AnsweredLogin {
     /// How many logins of all its clients the server has accepted since the previous answer, if it
     /// tells that.
     pub(super) ahead: Option<u64>,
+    /// Whether a login that began later was answered in less than half the time. A server works
+    /// through its backlog in order, so this one was slow for another reason.
+    pub(super) is_outlier: bool,
     /// The queue's flow during the login.
     pub(super) flow: QueueFlow,
 }
@@ -53,8 +56,10 @@ pub(super) struct LoginTimes {
 #[derive(Clone, Copy)]
 struct Raised {
     time: Duration,
-    /// The moving average of the logins since, so that a single outlier changes nothing.
+    /// The moving average of the logins since, so that a single one changes little.
     recent: Duration,
+    /// The same without the outliers.
+    recent_in_order: Duration,
     /// When a login, or that average, last took at least half of the raised time.
     confirmed_at: Instant,
 }
@@ -70,6 +75,7 @@ struct SlowSpell {
     slowest: Duration,
     total: Duration,
     logins: u32,
+    has_outlier: bool,
     /// Whether the latest login was late although it began during the spell. The earlier ones may
     /// all have met one stall.
     is_confirmed: bool,
@@ -81,7 +87,8 @@ impl LoginTimes {
     }
 
     /// Notes a login that the server has answered.
-    pub(super) fn note_login(&mut self, took: Duration, now: Instant) {
+    pub(super) fn note_login(&mut self, login: AnsweredLogin, now: Instant) {
+        let took = login.took;
         self.fastest = Some(self.fastest.unwrap_or(took).min(took));
         let is_late = self.is_late(took);
         if let Some(spell) = &mut self.slow_spell {
@@ -92,9 +99,12 @@ impl LoginTimes {
             raised.confirmed_at = now;
         }
         raised.recent = (raised.recent * 3 + took) / 4;
+        if !login.is_outlier {
+            raised.recent_in_order = (raised.recent_in_order * 3 + took) / 4;
+        }
         // An overload can look like a slow server, but it shows once more logins make it worse. The
         // client would keep it going if it went on expecting the longer time.
-        let is_worse = raised.recent > raised.time * 3 / 2 + TOLERABLE_DELAY;
+        let is_worse = raised.recent_in_order > raised.time * 3 / 2 + TOLERABLE_DELAY;
         if is_worse || raised.confirmed_at + LASTING <= now {
             self.raised = None;
         }
@@ -122,12 +132,14 @@ impl LoginTimes {
             slowest,
             total: Duration::ZERO,
             logins: 0,
+            has_outlier: false,
             is_confirmed: false,
         });
         spell.fastest = spell.fastest.min(took);
         spell.slowest = slowest;
         spell.total += took;
         spell.logins += 1;
+        spell.has_outlier |= login.is_outlier;
         let average = spell.total / spell.logins;
         let length = now - spell.since;
         spell.is_confirmed = took <= length;
@@ -138,11 +150,16 @@ impl LoginTimes {
         let outlasts_backlog = length >= LASTING.max(average * 3).max(crowd);
         let is_short = flow.since(spell.flow).falls_behind();
         // Logins that are much slower than the spell's fastest have probably met a growing backlog.
-        let is_steady = average < spell.fastest * 2 + TOLERABLE_DELAY;
+        let is_steady = spell.has_outlier || average < spell.fastest * 2 + TOLERABLE_DELAY;
         let is_plausible = is_short && is_steady;
         let rises = is_proven || (outlasts_backlog && is_plausible && login.flow.falls_behind());
         if rises {
-            self.raised = Some(Raised { time: average, recent: average, confirmed_at: now });
+            self.raised = Some(Raised {
+                time: average,
+                recent: average,
+                recent_in_order: average,
+                confirmed_at: now,
+            });
         }
         if rises || (outlasts_backlog && !is_plausible) {
             self.slow_spell = None;

@@ -506,6 +506,16 @@ fn probes_are_rarer_at_a_server_that_answers_slowly() {
 }
 
 #[test]
+fn a_raised_time_outlasts_slow_logins_that_a_later_one_has_overtaken() {
+    let (mut scene, earlier) = Scene::raised();
+    scene.now += ms(1);
+    let later = scene.end(&earlier[..1], LoginOutcome::Unused);
+    scene.finish_after(ms(300), &later);
+    scene.finish_after(ms(1_300), &earlier[1..]);
+    assert!(scene.expects_slow_logins());
+}
+
+#[test]
 fn a_raised_time_is_dropped_if_more_logins_are_clearly_slower() {
     for (took, logins, stays) in [(600, 8, true), (1_500, 1, true), (1_000, 3, false)] {
         let (mut scene, next) = Scene::raised();
