@@ -77,7 +77,8 @@ pub struct LoginQueue<W, C> {
     /// When a request last asked for a connection, or a login last ended.
     active_at: Instant,
     latest: Admission,
-    is_latest_answered: bool,
+    /// Whether the server has no more work with that login, which it has answered or refused.
+    is_latest_over: bool,
     /// When the newest of the answered logins was admitted, and how long it took.
     newest_answered: (Instant, Duration),
     /// The id of the connection that has logged in last.
@@ -110,7 +111,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 flow: QueueFlow::default(),
                 after_id: None,
             },
-            is_latest_answered: false,
+            is_latest_over: false,
             newest_answered: (now, Duration::ZERO),
             latest_id: None,
             latest_time: Duration::ZERO,
@@ -145,7 +146,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             }
             self.times.note_empty_queue(self.flow);
             // A program that needs one connection at a time cannot overload a server.
-            let is_harmless = self.is_latest_answered || !self.has_many_late(now);
+            let is_harmless = self.is_latest_over || !self.has_many_late(now);
             if is_harmless || Mutant::NeverQueueLogins.is_on() {
                 return QueueAnswer::LogIn(self.admit(rank, now));
             }
@@ -258,6 +259,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// Stops counting a login, and returns `count`, the number of those that replace it.
     fn replace(&mut self, login: Admission, count: usize) -> usize {
         self.logins.remove(&login);
+        self.is_latest_over |= login == self.latest;
         count
     }
 
@@ -309,7 +311,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
         };
         // With nested locks, no release may come until a waiter has logged in. So the next probe
         // follows at once, unless other clients keep the server busy with their logins.
-        self.is_latest_answered |= login == self.latest;
+        self.is_latest_over |= login == self.latest;
         let is_probe_due = login == self.latest
             && self.times.is_undisturbed(AnsweredLogin { ahead: of_others, ..answered });
         let has_room = more > 0 || self.times.is_undisturbed(answered);
@@ -333,7 +335,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
         self.latest = Admission { at: now, rank, flow: self.flow, after_id: self.latest_id };
-        self.is_latest_answered = false;
+        self.is_latest_over = false;
         self.logins.insert(self.latest, COUNTS_FOR);
         self.latest
     }

@@ -205,6 +205,18 @@ fn a_program_that_needs_one_connection_at_a_time_never_waits() {
     assert_eq!(scene.arrive(100).len(), 1);
 }
 
+/// A retry has to meet the refusal again, or its acquire would end by blaming a slow server.
+#[test]
+fn a_retry_after_a_refusal_does_not_wait_for_a_probe() {
+    for (outcome, admitted) in [(LoginOutcome::Refused, 1), (LoginOutcome::Abandoned, 0)] {
+        let (mut scene, _) = Scene::clogged(0);
+        scene.now += TOLERABLE_DELAY;
+        let probe = scene.arrive(1);
+        scene.queue.end_login(probe[0], outcome, scene.now);
+        assert_eq!(scene.arrive(1).len(), admitted, "{outcome:?}");
+    }
+}
+
 #[test]
 fn the_youngest_request_keeps_the_time_of_the_probes() {
     let (mut scene, _) = Scene::clogged(3);
