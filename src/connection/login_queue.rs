@@ -77,10 +77,8 @@ pub struct LoginQueue<W, C> {
     /// When a request last asked for a connection, or a login last ended.
     active_at: Instant,
     latest: Admission,
-    /// Whether the server has no more work with that login, which it has answered or refused.
+    /// Whether the server has no more work with that login.
     is_latest_over: bool,
-    /// When the newest of the answered logins was admitted, and how long it took.
-    newest_answered: (Instant, Duration),
     /// The id of the connection that has logged in last.
     latest_id: Option<u64>,
     /// How long the latest login has taken to be answered or to time out.
@@ -112,7 +110,6 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 after_id: None,
             },
             is_latest_over: false,
-            newest_answered: (now, Duration::ZERO),
             latest_id: None,
             latest_time: Duration::ZERO,
             has_room_until: None,
@@ -218,21 +215,26 @@ impl<W: Clone, C> LoginQueue<W, C> {
             LoginOutcome::Abandoned if is_quick => *pause = self.times.limit(),
             _ => {}
         });
+        self.is_latest_over |= login == self.latest
+            && !matches!(outcome, LoginOutcome::TimedOut | LoginOutcome::Abandoned);
+        let is_overdue = self.times.is_overdue(now - login.at);
         let more = match outcome {
             LoginOutcome::Answered { took, client_id } => {
                 self.note_answer(login, took, client_id, now)
             }
-            LoginOutcome::Failed if self.times.is_overdue(now - login.at) => {
-                // If no login has been answered since, the server may be so far behind that no
-                // answer will correct the expected time.
-                if login.after_id == self.latest_id {
-                    self.times.forget_slowness();
-                }
+            LoginOutcome::TimedOut if is_overdue => {
+                self.note_overdue(login);
                 self.latest_time = now - login.at;
                 0
             }
+            // A stalled server may have been restarted, which a probe shows at once. But a proxy
+            // may also have given up on an overloaded one, so the other logins are not replaced.
+            LoginOutcome::Failed if is_overdue => {
+                self.note_overdue(login);
+                usize::from(login == self.latest)
+            }
             // All requests should soon learn of a server that is down.
-            LoginOutcome::Failed => self.replace(login, 2),
+            LoginOutcome::Failed | LoginOutcome::TimedOut => self.replace(login, 2),
             LoginOutcome::Refused if is_quick => self.replace(login, 2),
             LoginOutcome::Refused | LoginOutcome::Unused => self.replace(login, 1),
             // Each replacement could end in the same way, and add to the server's backlog for ever.
@@ -259,8 +261,15 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// Stops counting a login, and returns `count`, the number of those that replace it.
     fn replace(&mut self, login: Admission, count: usize) -> usize {
         self.logins.remove(&login);
-        self.is_latest_over |= login == self.latest;
         count
+    }
+
+    /// If no login has been answered since this one began, the server may be so far behind that no
+    /// answer will correct the expected time.
+    fn note_overdue(&mut self, login: Admission) {
+        if login.after_id == self.latest_id {
+            self.times.forget_slowness();
+        }
     }
 
     fn probe_interval(&self) -> Duration {
@@ -279,19 +288,13 @@ impl<W: Clone, C> LoginQueue<W, C> {
         id: Option<u64>,
         now: Instant,
     ) -> usize {
-        let of_others = logins_between(self.latest_id, id);
-        (self.latest_id, self.latest_time) = (id, took);
-        let (newest_at, its_time) = self.newest_answered;
-        let is_outlier = login.at < newest_at && took > its_time * 2;
-        if login.at >= newest_at {
-            self.newest_answered = (login.at, took);
-        }
-        let flow = self.flow.since(login.flow);
-        let ahead = if Mutant::IgnoreOtherLogins.is_on() {
-            Some(0)
-        } else {
-            logins_between(login.after_id, id)
+        let logins_since = |earlier| {
+            if Mutant::IgnoreOtherLogins.is_on() { Some(0) } else { logins_between(earlier, id) }
         };
+        let (ahead, of_others) = (logins_since(login.after_id), logins_since(self.latest_id));
+        (self.latest_id, self.latest_time) = (id, took);
+        let is_outlier = self.times.note_order(login.at, took);
+        let flow = self.flow.since(login.flow);
         let answered = AnsweredLogin { took, ahead, is_outlier, flow };
         self.times.note_login(answered, now);
         let begins_spell = !self.times.has_slow_spell();
@@ -311,7 +314,6 @@ impl<W: Clone, C> LoginQueue<W, C> {
         };
         // With nested locks, no release may come until a waiter has logged in. So the next probe
         // follows at once, unless other clients keep the server busy with their logins.
-        self.is_latest_over |= login == self.latest;
         let is_probe_due = login == self.latest
             && self.times.is_undisturbed(AnsweredLogin { ahead: of_others, ..answered });
         let has_room = more > 0 || self.times.is_undisturbed(answered);

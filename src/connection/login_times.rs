@@ -28,8 +28,8 @@ const LARGE_CROWD: u64 = 120;
 #[derive(Clone, Copy)]
 pub(super) struct AnsweredLogin {
     pub(super) took: Duration,
-    /// How many logins of all its clients the server has accepted since the previous answer, if it
-    /// tells that.
+    /// How many logins of all its clients the server has accepted between the last answer before
+    /// this login and its own, if it tells that.
     pub(super) ahead: Option<u64>,
     /// Whether a login that began later was answered in less than half the time. A server works
     /// through its backlog in order, so this one was slow for another reason.
@@ -45,6 +45,8 @@ pub(super) struct LoginTimes {
     /// may have moved away behind a proxy, be slow to authenticate, or work on long commands.
     raised: Option<Raised>,
     slow_spell: Option<SlowSpell>,
+    /// When the newest of the answered logins began, and how long it took.
+    newest: Option<(Instant, Duration)>,
     /// The time at the client's previous server, which stands in until a login has succeeded here.
     guess: Option<Duration>,
     /// The round trip of the latest TCP handshake. The kernel of the server's host answers that, so
@@ -84,6 +86,14 @@ struct SlowSpell {
 impl LoginTimes {
     pub(super) fn for_other_server(&self) -> Self {
         Self { guess: self.known(), ..Self::default() }
+    }
+
+    /// Notes when an answered login began. Returns whether it is an
+    /// [outlier](AnsweredLogin::is_outlier).
+    pub(super) fn note_order(&mut self, begun: Instant, took: Duration) -> bool {
+        let later = self.newest.filter(|(newest, _)| begun < *newest);
+        self.newest = later.or(Some((begun, took)));
+        later.is_some_and(|(_, its_time)| took > its_time * 2)
     }
 
     /// Notes a login that the server has answered.

@@ -208,10 +208,12 @@ fn a_program_that_needs_one_connection_at_a_time_never_waits() {
 /// A retry has to meet the refusal again, or its acquire would end by blaming a slow server.
 #[test]
 fn a_retry_after_a_refusal_does_not_wait_for_a_probe() {
-    for (outcome, admitted) in [(LoginOutcome::Refused, 1), (LoginOutcome::Abandoned, 0)] {
+    use LoginOutcome::{Abandoned, Failed, Refused, TimedOut};
+    for (outcome, admitted) in [(Refused, 1), (Failed, 1), (TimedOut, 0), (Abandoned, 0)] {
         let (mut scene, _) = Scene::clogged(0);
         scene.now += TOLERABLE_DELAY;
         let probe = scene.arrive(1);
+        scene.now += ms(50);
         scene.queue.end_login(probe[0], outcome, scene.now);
         assert_eq!(scene.arrive(1).len(), admitted, "{outcome:?}");
     }
@@ -302,7 +304,7 @@ fn a_login_in_time_shows_that_earlier_ones_are_lost() {
 #[test]
 fn only_quick_failures_double_the_logins() {
     let (mut scene, late) = Scene::clogged(100);
-    assert_eq!(scene.end(&late[3..], LoginOutcome::Failed), []);
+    assert_eq!(scene.end(&late[3..], LoginOutcome::TimedOut), []);
     let next = scene.end(&late[..3], LoginOutcome::Refused);
     assert_eq!(next.len(), 3);
     for (login, outcome, admitted) in [
@@ -312,6 +314,15 @@ fn only_quick_failures_double_the_logins() {
     ] {
         assert_eq!(scene.end(&[login], outcome).len(), admitted, "{outcome:?}");
     }
+}
+
+#[test]
+fn a_probe_follows_at_once_when_a_stalled_server_breaks_off_the_latest_login() {
+    let (mut scene, late) = Scene::clogged(100);
+    scene.now += ms(150);
+    assert_eq!(scene.end(&late[..7], LoginOutcome::Failed), []);
+    assert_eq!(scene.end(&late[7..], LoginOutcome::Failed).len(), 1);
+    assert_eq!(scene.probe_after(TOLERABLE_DELAY).len(), 1, "the probes have not slowed down");
 }
 
 #[test]
@@ -493,7 +504,7 @@ fn a_login_that_times_out_admits_nobody_and_drops_the_raised_time_unless_others_
             scene.finish_after(ms(300), &next[..answered]);
         }
         scene.now = next[1].at + ms(took);
-        assert_eq!(scene.end(&next[1..2], LoginOutcome::Failed).len(), admitted);
+        assert_eq!(scene.end(&next[1..2], LoginOutcome::TimedOut).len(), admitted);
         assert_eq!(scene.expects_slow_logins(), stays);
     }
 }
@@ -503,7 +514,7 @@ fn a_spell_does_not_include_a_time_in_which_logins_timed_out() {
     let (mut scene, late) = Scene::clogged(100);
     let further = scene.finish_after(ms(450), &late[..1]);
     scene.now += ms(5_000);
-    scene.end(&further, LoginOutcome::Failed);
+    scene.end(&further, LoginOutcome::TimedOut);
     let probe = scene.probe_after(Duration::ZERO);
     scene.finish_after(ms(450), &probe);
     assert!(!scene.expects_slow_logins());

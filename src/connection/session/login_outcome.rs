@@ -19,8 +19,10 @@ pub enum LoginOutcome {
     },
     /// No connection was established, so the server has had no work.
     Refused,
-    /// The connection has broken, has timed out, or was turned away for the moment.
+    /// The login has broken off, or was turned away for the moment.
     Failed,
+    /// The login has reached its time limit. The server may still work on it.
+    TimedOut,
     /// The request has given up and closed the connection. The server may still work on the login.
     Abandoned,
     /// The request has opened no connection.
@@ -36,6 +38,7 @@ impl<T: Transport> Session<T> {
         Some(match error.status() {
             _ if self.was_abandoned => LoginOutcome::Abandoned,
             Status::Refused | Status::Unreachable => LoginOutcome::Refused,
+            Status::Unresponsive => LoginOutcome::TimedOut,
             _ if error.is_retryable() => LoginOutcome::Failed,
             _ => answered,
         })

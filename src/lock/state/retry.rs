@@ -204,12 +204,9 @@ impl RetryPolicy {
             self.first = None;
         }
         let over = self.is_overdue(false, now);
-        // If the deadline has cut an attempt short, its silence says nothing about the server. The
-        // error of the previous attempt does.
         let silent = matches!(error.status(), Status::Unresponsive | Status::Unreachable);
-        let brief = self.attempt_elapsed(now) * 2 < self.elapsed(now);
-        if silent && brief && over {
-            return Next::End(self.before.take().unwrap_or(error));
+        if silent && over {
+            return Next::End(self.better_error(now).unwrap_or(error));
         }
         // An acquire with `Wait::Once` normally ends at its first error. But if it has met a new
         // master's pause, it tries again, because another failover may have caused this error.
@@ -222,6 +219,13 @@ impl RetryPolicy {
             return Next::Retry(now);
         }
         Next::Retry(now + self.backoff.advance())
+    }
+
+    /// Returns the error of the previous attempt, if the deadline has left this one so little time
+    /// that its silence says nothing about the server.
+    pub fn better_error(&mut self, now: Instant) -> Option<Error> {
+        let is_brief = self.attempt_elapsed(now) * 2 < self.elapsed(now);
+        self.before.take_if(|_| is_brief)
     }
 
     /// Allows another attempt at this time, after an error that would end the acquire.
