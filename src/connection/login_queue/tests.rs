@@ -174,21 +174,22 @@ fn late_logins_double_only_if_releases_serve_at_most_half_of_the_queue() {
 
 #[test]
 fn late_logins_admit_no_contenders_whom_releases_will_soon_serve() {
-    for (locks, releases, give_up, admitted) in [
-        ((10, Mode::Exclusive), 10, 0, 0),
-        ((10, Mode::Exclusive), 2, 0, 2),
-        ((10, Mode::Exclusive), 10, 2, 2),
-        ((10, Mode::Shared), 10, 0, 2),
-        ((60, Mode::Exclusive), 10, 0, 2),
+    for (requests, locks, releases, give_up, admitted) in [
+        (100, (10, Mode::Exclusive), 12, 0, 0),
+        (100, (10, Mode::Exclusive), 8, 0, 2),
+        (500, (10, Mode::Exclusive), 12, 0, 2),
+        (100, (10, Mode::Exclusive), 12, 1, 2),
+        (100, (10, Mode::Shared), 12, 0, 2),
+        (100, (60, Mode::Exclusive), 12, 0, 2),
     ] {
         let (mut scene, late) = Scene::clogged(0);
         (scene.rivals, scene.locks) = (0, locks);
-        scene.arrive(100);
+        scene.arrive(requests);
         scene.release(releases, LastUse::Served);
         for request in 50..50 + give_up {
             scene.queue.leave((request, 0), scene.now);
         }
-        let case = format!("{locks:?}, {releases}, {give_up}");
+        let case = format!("{requests}, {locks:?}, {releases}, {give_up}");
         assert_eq!(scene.finish_after(ms(100), &late[..1]).len(), admitted, "{case}");
     }
 }
