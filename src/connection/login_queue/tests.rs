@@ -1,5 +1,4 @@
 use super::*;
-use crate::protocol::Mode;
 
 const FAST: Duration = Duration::from_millis(1);
 
@@ -15,15 +14,12 @@ struct Scene {
     client_id: u64,
     /// How many logins of other clients the server accepts before each of ours.
     rivals: u64,
-    /// How many different locks the requests want, and in which mode.
-    locks: (u64, Mode),
 }
 
 impl Scene {
     fn cold() -> Self {
         let now = Instant::now();
-        let locks = (u64::MAX, Mode::Exclusive);
-        Self { queue: LoginQueue::new(now), now, requests: 0, client_id: 0, rivals: 1_000, locks }
+        Self { queue: LoginQueue::new(now), now, requests: 0, client_id: 0, rivals: 1_000 }
     }
 
     fn warm(login_time: Duration) -> Self {
@@ -43,8 +39,7 @@ impl Scene {
     }
 
     fn ask(&mut self, request: u64) -> QueueAnswer<u64> {
-        let wanted = Wanted { lock: request % self.locks.0, mode: self.locks.1 };
-        self.queue.ask((request, 0), wanted, &request, self.now)
+        self.queue.ask((request, 0), request, &request, self.now)
     }
 
     fn admitted(&mut self, requests: impl IntoIterator<Item = u64>) -> Vec<Admission> {
@@ -169,28 +164,6 @@ fn late_logins_double_only_if_releases_serve_at_most_half_of_the_queue() {
         scene.rivals = 0;
         scene.release(releases, last_use);
         assert_eq!(scene.finish_after(ms(100), &late[..1]).len(), admitted, "{releases}");
-    }
-}
-
-#[test]
-fn late_logins_admit_no_contenders_whom_releases_will_soon_serve() {
-    for (requests, locks, releases, give_up, admitted) in [
-        (100, (10, Mode::Exclusive), 12, 0, 0),
-        (100, (10, Mode::Exclusive), 8, 0, 2),
-        (500, (10, Mode::Exclusive), 12, 0, 2),
-        (100, (10, Mode::Exclusive), 12, 1, 2),
-        (100, (10, Mode::Shared), 12, 0, 2),
-        (100, (60, Mode::Exclusive), 12, 0, 2),
-    ] {
-        let (mut scene, late) = Scene::clogged(0);
-        (scene.rivals, scene.locks) = (0, locks);
-        scene.arrive(requests);
-        scene.release(releases, LastUse::Served);
-        for request in 50..50 + give_up {
-            scene.queue.leave((request, 0), scene.now);
-        }
-        let case = format!("{requests}, {locks:?}, {releases}, {give_up}");
-        assert_eq!(scene.finish_after(ms(100), &late[..1]).len(), admitted, "{case}");
     }
 }
 
