@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::login_times::{AnsweredLogin, LoginTimes, TOLERABLE_DELAY};
 use super::queue_flow::QueueFlow;
-use super::queue_order::{LockKey, QueueOrder, Rank};
+use super::queue_order::{LockKey, QueueOrder, Rank, Wanted};
 use super::session::{LoginOutcome, Stopped};
 use crate::protocol::Mutant;
 
@@ -24,6 +24,11 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const COUNTS_FOR: Duration = Duration::from_secs(10);
 /// A client that has needed no connection for this long has no part in an overload.
 const QUIET: Duration = Duration::from_secs(1);
+/// Requests that contend for a few locks may wait this long for a release, before the client tests
+/// whether more logins would help.
+const CONTENDED_WAIT: Duration = Duration::from_secs(3);
+/// Fewer hand-overs a second than this cannot keep a client or a server busy.
+const BUSY_RATE: f64 = 100.0;
 
 /// The permission to open one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +38,8 @@ pub struct Admission {
     flow: QueueFlow,
     /// The id of the connection that had logged in last.
     after_id: Option<u64>,
+    /// How many of the client's logins had been answered.
+    after_answers: u64,
 }
 
 /// What a request that needs a connection has to do.
@@ -81,6 +88,7 @@ pub struct LoginQueue<W, C> {
     is_latest_over: bool,
     /// The id of the connection that has logged in last.
     latest_id: Option<u64>,
+    answered_logins: u64,
     /// How long the latest login has taken to be answered or to time out.
     latest_time: Duration,
     /// Set if the latest answer has shown that the server can take more logins. That is outdated once
@@ -108,9 +116,11 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 rank: Rank::default(),
                 flow: QueueFlow::default(),
                 after_id: None,
+                after_answers: 0,
             },
             is_latest_over: false,
             latest_id: None,
+            answered_logins: 0,
             latest_time: Duration::ZERO,
             has_room_until: None,
             waiting: QueueOrder::new(),
@@ -131,7 +141,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
 
     /// Tells a request how it gets its connection. After `Wait`, the request is in the queue until
     /// it gets another answer or [leaves](Self::leave).
-    pub fn ask(&mut self, rank: Rank, lock: LockKey, waiter: &W, now: Instant) -> QueueAnswer<C> {
+    pub fn ask(&mut self, rank: Rank, wanted: Wanted, waiter: &W, now: Instant) -> QueueAnswer<C> {
         self.forget_logins(|login| login.at + COUNTS_FOR <= now);
         let pause = now - std::mem::replace(&mut self.active_at, now);
         if let Some(answer) = self.answers.remove(&rank) {
@@ -149,7 +159,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             }
             (self.formed_at, self.flow_when_formed) = (now, self.flow);
         }
-        if self.waiting.insert(rank, lock, waiter.clone(), now) {
+        if self.waiting.insert(rank, wanted, waiter.clone(), now) {
             self.flow.entered += 1;
         }
         if self.latest.at + self.probe_interval() <= now {
@@ -293,16 +303,22 @@ impl<W: Clone, C> LoginQueue<W, C> {
         };
         let (ahead, of_others) = (logins_since(login.after_id), logins_since(self.latest_id));
         (self.latest_id, self.latest_time) = (id, took);
+        let own_ahead = self.answered_logins - login.after_answers;
+        self.answered_logins += 1;
         let is_outlier = self.times.note_order(login.at, took);
         let flow = self.flow.since(login.flow);
         let answered = AnsweredLogin { took, ahead, is_outlier, flow };
         self.times.note_login(answered, now);
-        let begins_spell = !self.times.has_slow_spell();
+        let has_enough = self.has_enough_connections(answered);
+        let begins_spell = !self.times.has_slow_spell() && !has_enough;
         let more = if !self.times.is_late(took) {
             // A server works through its backlog in order. So an earlier login that is still
             // unfinished has met another problem, such as a lost packet.
             self.forget_logins(|other| *other <= login);
             2
+        } else if has_enough {
+            self.times.end_slow_spell();
+            0
         } else if self.times.extend_slow_spell(answered, self.flow, now) {
             // The client needs as many logins at a time as requests arrive during one.
             let share = self.times.expected().div_duration_f64(took).min(1.0);
@@ -316,11 +332,24 @@ impl<W: Clone, C> LoginQueue<W, C> {
         // follows at once, unless other clients keep the server busy with their logins.
         let is_probe_due = login == self.latest
             && self.times.is_undisturbed(AnsweredLogin { ahead: of_others, ..answered });
-        let has_room = more > 0 || self.times.is_undisturbed(answered);
+        // The client's own logins are no reason to fail a request that would log in within a step.
+        let harmless = if took < TOLERABLE_DELAY { own_ahead } else { 0 };
+        let ahead = ahead.map(|ahead| ahead.saturating_sub(harmless));
+        let has_room = more > 0 || self.times.is_undisturbed(AnsweredLogin { ahead, ..answered });
         self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
         // Only a further login can confirm a spell, and a burst may be over before the next probe.
         let tests_spell = begins_spell && flow.is_starved();
         more.max(usize::from(is_probe_due || tests_spell))
+    }
+
+    /// Whether further connections would only add waiters to a few locks. Each waiter makes the
+    /// hand-overs of its lock cost more. That delays the logins too, and looks like a slow server.
+    fn has_enough_connections(&self, AnsweredLogin { took, flow, .. }: AnsweredLogin) -> bool {
+        let needed_rate = self.waiting.len() as f64 / CONTENDED_WAIT.as_secs_f64();
+        self.waiting.is_contended()
+            && flow.served as f64 >= needed_rate.max(BUSY_RATE) * took.as_secs_f64()
+            && flow.gave_up == 0
+            && !Mutant::AdmitContenders.is_on()
     }
 
     fn has_many_late(&self, now: Instant) -> bool {
@@ -336,7 +365,8 @@ impl<W: Clone, C> LoginQueue<W, C> {
     }
 
     fn admit(&mut self, rank: Rank, now: Instant) -> Admission {
-        self.latest = Admission { at: now, rank, flow: self.flow, after_id: self.latest_id };
+        let (after_id, after_answers) = (self.latest_id, self.answered_logins);
+        self.latest = Admission { at: now, rank, flow: self.flow, after_id, after_answers };
         self.is_latest_over = false;
         self.logins.insert(self.latest, COUNTS_FOR);
         self.latest

@@ -188,6 +188,10 @@ impl LoginTimes {
         self.slow_spell.is_some()
     }
 
+    pub(super) fn end_slow_spell(&mut self) {
+        self.slow_spell = None;
+    }
+
     /// Drops the raised time and the spell.
     pub(super) fn forget_slowness(&mut self) {
         (self.raised, self.slow_spell) = (None, None);

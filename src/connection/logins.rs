@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::driver::Connection;
 use super::idle_connections::IdleConnections;
 use super::login_queue::{Admission, LastUse, LoginQueue, QueueAnswer};
-use super::queue_order::{LockKey, Rank};
+use super::queue_order::{LockKey, Rank, Wanted};
 use super::session::{LoginOutcome, Session};
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
@@ -98,7 +98,7 @@ pub(crate) struct QueueEntry {
     pool: Arc<IdleConnections>,
     address: Address,
     rank: Rank,
-    lock: LockKey,
+    wanted: Wanted,
     waiter: Weak<dyn ConnectionWaiter>,
     connection: Option<Arc<Connection>>,
     login: Option<PendingLogin>,
@@ -113,11 +113,20 @@ impl QueueEntry {
         pool: &Arc<IdleConnections>,
         address: &Address,
         rank: Rank,
-        lock: LockKey,
+        wanted: Wanted,
         waiter: Weak<dyn ConnectionWaiter>,
     ) -> Self {
         let (pool, address) = (pool.clone(), address.clone());
-        Self { pool, address, rank, lock, waiter, connection: None, login: None, has_queued: false }
+        Self {
+            pool,
+            address,
+            rank,
+            wanted,
+            waiter,
+            connection: None,
+            login: None,
+            has_queued: false,
+        }
     }
 
     /// Returns the entry, unless the request now has to go to another server. The requests behind
@@ -135,7 +144,7 @@ impl QueueEntry {
         if self.connection.is_some() || self.login.is_some() {
             return Ok(());
         }
-        let ask = |queue: &mut Queue, now| queue.ask(self.rank, self.lock, &self.waiter, now);
+        let ask = |queue: &mut Queue, now| queue.ask(self.rank, self.wanted, &self.waiter, now);
         match self.pool.logins.change(&self.address, ask).0 {
             QueueAnswer::Reuse(connection) => self.connection = Some(connection),
             QueueAnswer::LogIn(admission) => {

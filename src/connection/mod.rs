@@ -39,3 +39,4 @@ pub(crate) use logins::{ConnectionWaiter, MustWait, QueueEntry};
 pub(crate) use pool::{NewConnection, Pool};
 #[cfg(feature = "simulation")]
 pub use queue_order::Rank;
+pub use queue_order::Wanted;

@@ -5,12 +5,15 @@
 //! at the end of the queue, and all further connections would go to further outer locks. The client
 //! cannot see which acquires are nested, but an inner one always follows a grant. So after each
 //! grant, one request that arrives soon may go ahead.
+//!
+//! A request for a free lock must not wait behind a crowd that contends for a few others either. So
+//! while most requests are contenders, the rest go ahead.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::queue_flow::QueueFlow;
-use crate::protocol::Mutant;
+use crate::protocol::{Mode, Mutant};
 
 /// A request that arrives this soon after a grant is probably nested in it. A longer time would let
 /// many other requests go ahead, and the oldest ones would time out because of them.
@@ -27,9 +30,21 @@ pub type Rank = (u64, u64);
 /// Identifies a lock, by a hash of its name.
 pub type LockKey = u64;
 
+/// What a request needs its connection for.
+#[derive(Clone, Copy)]
+pub struct Wanted {
+    /// The lock that the request acquires.
+    pub lock: LockKey,
+    /// Whether it can share that lock with other requests.
+    pub mode: Mode,
+}
+
 pub(super) struct QueueOrder<W> {
     waiters: BTreeMap<Rank, (LockKey, W)>,
     by_lock: BTreeSet<(LockKey, Rank)>,
+    /// All requests except the *contenders*, which are exclusive, and have found another request
+    /// for the same lock in the queue.
+    bystanders: BTreeSet<Rank>,
     /// Until when a request may go ahead, for each grant that none has followed yet.
     grants: VecDeque<Instant>,
     /// The locks of the requests that may go ahead. The oldest request for such a lock goes in their
@@ -43,6 +58,7 @@ impl<W> QueueOrder<W> {
         Self {
             waiters: BTreeMap::new(),
             by_lock: BTreeSet::new(),
+            bystanders: BTreeSet::new(),
             grants: VecDeque::new(),
             ahead: VecDeque::new(),
             ahead_in_a_row: 0,
@@ -57,13 +73,22 @@ impl<W> QueueOrder<W> {
         self.waiters.is_empty()
     }
 
+    /// Whether most requests would only wait for each other if they had a connection.
+    pub(super) fn is_contended(&self) -> bool {
+        self.bystanders.len() * 2 < self.len()
+    }
+
     pub(super) fn youngest(&self) -> Option<(Rank, &W)> {
         self.waiters.last_key_value().map(|(rank, (_, waiter))| (*rank, waiter))
     }
 
     /// Returns whether the request is new.
-    pub(super) fn insert(&mut self, rank: Rank, lock: LockKey, waiter: W, now: Instant) -> bool {
+    pub(super) fn insert(&mut self, rank: Rank, wanted: Wanted, waiter: W, now: Instant) -> bool {
+        let Wanted { lock, mode } = wanted;
         let is_new = self.waiters.insert(rank, (lock, waiter)).is_none();
+        if is_new && (mode == Mode::Shared || self.oldest_for(lock).is_none()) {
+            self.bystanders.insert(rank);
+        }
         self.by_lock.insert((lock, rank));
         // A request that gives up stays in `ahead`, which must not grow while nobody is served.
         if is_new && self.ahead.len() < self.len() {
@@ -78,6 +103,7 @@ impl<W> QueueOrder<W> {
     pub(super) fn remove(&mut self, rank: Rank) -> Option<W> {
         let (lock, waiter) = self.waiters.remove(&rank)?;
         self.by_lock.remove(&(lock, rank));
+        self.bystanders.remove(&rank);
         if self.is_empty() {
             *self = Self::new();
         }
@@ -99,7 +125,7 @@ impl<W> QueueOrder<W> {
     /// Chooses the request to serve, which the caller then has to remove.
     pub(super) fn choose_next(&mut self) -> Option<Rank> {
         while self.ahead_in_a_row < MOST_AHEAD_IN_A_ROW
-            && let Some(lock) = self.ahead.pop_front()
+            && let Some(lock) = self.lock_of_bystander().or_else(|| self.ahead.pop_front())
         {
             if let Some(rank) = self.oldest_for(lock) {
                 self.ahead_in_a_row += 1;
@@ -108,6 +134,12 @@ impl<W> QueueOrder<W> {
         }
         self.ahead_in_a_row = 0;
         self.waiters.keys().next().copied()
+    }
+
+    /// The lock of the oldest bystander, if that may go ahead.
+    fn lock_of_bystander(&self) -> Option<LockKey> {
+        let rank = self.bystanders.first().filter(|_| self.is_contended())?;
+        self.waiters.get(rank).map(|(lock, _)| *lock)
     }
 
     fn oldest_for(&self, lock: LockKey) -> Option<Rank> {
@@ -129,11 +161,15 @@ mod tests {
     const FAILING: QueueFlow = QueueFlow { entered: 9, served: 7, gave_up: 1 };
     const WORKING: QueueFlow = QueueFlow { served: 8, ..FAILING };
 
+    fn exclusive(lock: LockKey) -> Wanted {
+        Wanted { lock, mode: Mode::Exclusive }
+    }
+
     /// The requests are numbered from 1, and wait for these locks.
     fn waiting_for(locks: &[LockKey], now: Instant) -> QueueOrder<()> {
         let mut order = QueueOrder::new();
         for (request, lock) in (1..).zip(locks) {
-            order.insert((request, 0), *lock, (), now);
+            order.insert((request, 0), exclusive(*lock), (), now);
         }
         order
     }
@@ -153,7 +189,7 @@ mod tests {
         order.note_grant(8, WORKING, now);
         order.note_grant(9, WORKING, now);
         for request in [2, 3, 4, 5] {
-            order.insert((request, 0), request, (), now);
+            order.insert((request, 0), exclusive(request), (), now);
         }
         assert_eq!(serve_all(&mut order), [3, 4, 1, 2, 5]);
     }
@@ -170,7 +206,7 @@ mod tests {
             let now = Instant::now();
             let mut order = waiting_for(&[1], now);
             order.note_grant(granted, flow, now);
-            order.insert((2, 0), 2, (), now + Duration::from_millis(after));
+            order.insert((2, 0), exclusive(2), (), now + Duration::from_millis(after));
             assert_eq!(serve_all(&mut order)[0], first, "{granted}, {flow:?}, {after}");
         }
     }
@@ -181,7 +217,7 @@ mod tests {
         let mut order = waiting_for(&[1, 2], now);
         for request in 3..12 {
             order.note_grant(request, WORKING, now);
-            order.insert((request, 0), request, (), now);
+            order.insert((request, 0), exclusive(request), (), now);
         }
         assert_eq!(serve_all(&mut order), [3, 4, 5, 6, 1, 7, 8, 9, 10, 2, 11]);
     }
@@ -191,8 +227,25 @@ mod tests {
         let now = Instant::now();
         let mut order = waiting_for(&[8, 7, 7], now);
         order.note_grant(9, WORKING, now);
-        order.insert((4, 0), 7, (), now);
+        order.insert((4, 0), exclusive(7), (), now);
         assert_eq!(serve_all(&mut order), [2, 1, 3, 4]);
+    }
+
+    #[test]
+    fn bystanders_go_ahead_only_while_most_requests_are_contenders() {
+        let now = Instant::now();
+        let mut crowded = waiting_for(&[7, 7, 7, 7, 7, 8, 9], now);
+        assert_eq!(serve_all(&mut crowded), [1, 6, 7, 2, 3, 4, 5]);
+        let mut mixed = waiting_for(&[7, 7, 7, 8, 9], now);
+        assert_eq!(serve_all(&mut mixed), [1, 2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn a_reader_does_not_pass_the_contenders_for_its_lock() {
+        let now = Instant::now();
+        let mut order = waiting_for(&[8, 8, 8, 8, 7, 7], now);
+        order.insert((7, 0), Wanted { lock: 7, mode: Mode::Shared }, (), now);
+        assert_eq!(serve_all(&mut order), [1, 5, 6, 7, 2, 3, 4]);
     }
 
     #[test]
@@ -203,7 +256,7 @@ mod tests {
         serve_all(&mut order);
         order.note_grant(9, WORKING, now);
         for request in [3, 2] {
-            order.insert((request, 0), request, (), now);
+            order.insert((request, 0), exclusive(request), (), now);
         }
         assert_eq!(serve_all(&mut order), [2, 3]);
     }
@@ -215,7 +268,7 @@ mod tests {
         for request in 3..100 {
             now += NESTED_AT_ONCE * 2;
             order.note_grant(0, WORKING, now);
-            order.insert((request, 0), request, (), now);
+            order.insert((request, 0), exclusive(request), (), now);
             order.remove((request, 0));
         }
         assert_eq!((order.grants.len(), order.ahead.len(), order.by_lock.len()), (1, 3, 2));

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use portalock::simulation::{
-    Admission, Input, Join, LastUse, LoginOutcome, LoginQueue, QueueAnswer, Queueing, Rank,
+    Admission, Input, Join, LastUse, LoginOutcome, LoginQueue, QueueAnswer, Queueing, Rank, Wanted,
 };
 
 use crate::agenda::{Event, Moment, span};
@@ -62,12 +62,12 @@ impl World {
     pub fn poll_login_queue(&mut self, actor: usize, join: &Join) -> Option<Input> {
         let entry = self.actors[actor].entry.as_ref().filter(|entry| entry.answer.is_none());
         let rank = entry?.rank;
-        let lock = self.setup.actors[actor].lock as u64;
+        let wanted = Wanted { lock: self.setup.actors[actor].lock as u64, mode: join.mode };
         let answer = self.with_logins(self.host_of(actor), |logins, now| {
             if join.queueing == Queueing::Urgent {
                 logins.admit_urgent(rank, now);
             }
-            logins.ask(rank, lock, &actor, now)
+            logins.ask(rank, wanted, &actor, now)
         });
         if let QueueAnswer::Wait(until) = answer {
             self.must_not_queue_too_long(actor, join);

@@ -140,6 +140,35 @@ fn a_fleet_that_takes_its_backlog_for_a_slow_server_still_recovers() {
     }
 }
 
+/// The requests want 13 locks, each of which is held for a third of the time. Returns the grants in
+/// the sixth second after a restart.
+fn grants_of_popular_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
+    let mut world = service(seed, PATIENCES[0], 1, |setup| {
+        for (number, actor) in setup.actors.iter_mut().enumerate() {
+            actor.lock = (number * number / 7 + number) % 13;
+        }
+        setup.is_resp2 = false;
+        disturb(setup, Fault::Restart, mutant);
+        // A hand-over takes more packets than a free lock, so each has to cost less.
+        setup.costs = Some(Costs { login: 2 * MS, other: 145 });
+    });
+    world.run_until(DISTURBED_AT + 6 * SECOND, |_| false);
+    let before = world.stats.sections;
+    world.run_until(DISTURBED_AT + 7 * SECOND, |_| false);
+    assert_eq!(world.judge.violation, None, "seed {seed}");
+    world.stats.sections - before
+}
+
+#[test]
+fn popular_locks_recover_unless_the_client_takes_its_waiters_for_a_slow_server() {
+    for seed in 1..=share_of(6) {
+        let grants = grants_of_popular_locks(seed, None);
+        assert!(grants >= RATE * 9 / 10, "seed {seed}: {grants} grants");
+    }
+    let grants = grants_of_popular_locks(1, Some(Mutant::AdmitContenders));
+    assert!(grants < RATE / 2, "{grants} grants");
+}
+
 /// Each request takes a second lock while it holds its first. Returns how many acquires fail.
 fn failures_with_nested_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
     let timeout = SECOND + 500 * MS;

@@ -1,4 +1,5 @@
 use super::*;
+use crate::protocol::Mode;
 
 const FAST: Duration = Duration::from_millis(1);
 
@@ -14,12 +15,15 @@ struct Scene {
     client_id: u64,
     /// How many logins of other clients the server accepts before each of ours.
     rivals: u64,
+    /// How many different locks the requests want, and in which mode.
+    locks: (u64, Mode),
 }
 
 impl Scene {
     fn cold() -> Self {
         let now = Instant::now();
-        Self { queue: LoginQueue::new(now), now, requests: 0, client_id: 0, rivals: 1_000 }
+        let locks = (u64::MAX, Mode::Exclusive);
+        Self { queue: LoginQueue::new(now), now, requests: 0, client_id: 0, rivals: 1_000, locks }
     }
 
     fn warm(login_time: Duration) -> Self {
@@ -39,7 +43,8 @@ impl Scene {
     }
 
     fn ask(&mut self, request: u64) -> QueueAnswer<u64> {
-        self.queue.ask((request, 0), request, &request, self.now)
+        let wanted = Wanted { lock: request % self.locks.0, mode: self.locks.1 };
+        self.queue.ask((request, 0), wanted, &request, self.now)
     }
 
     fn admitted(&mut self, requests: impl IntoIterator<Item = u64>) -> Vec<Admission> {
@@ -164,6 +169,28 @@ fn late_logins_double_only_if_releases_serve_at_most_half_of_the_queue() {
         scene.rivals = 0;
         scene.release(releases, last_use);
         assert_eq!(scene.finish_after(ms(100), &late[..1]).len(), admitted, "{releases}");
+    }
+}
+
+#[test]
+fn late_logins_admit_no_contenders_whom_releases_will_soon_serve() {
+    for (requests, locks, releases, give_up, admitted) in [
+        (100, (10, Mode::Exclusive), 12, 0, 0),
+        (100, (10, Mode::Exclusive), 8, 0, 2),
+        (500, (10, Mode::Exclusive), 12, 0, 2),
+        (100, (10, Mode::Exclusive), 12, 1, 2),
+        (100, (10, Mode::Shared), 12, 0, 2),
+        (100, (60, Mode::Exclusive), 12, 0, 2),
+    ] {
+        let (mut scene, late) = Scene::clogged(0);
+        (scene.rivals, scene.locks) = (0, locks);
+        scene.arrive(requests);
+        scene.release(releases, LastUse::Served);
+        for request in 50..50 + give_up {
+            scene.queue.leave((request, 0), scene.now);
+        }
+        let case = format!("{requests}, {locks:?}, {releases}, {give_up}");
+        assert_eq!(scene.finish_after(ms(100), &late[..1]).len(), admitted, "{case}");
     }
 }
 
@@ -346,6 +373,20 @@ fn an_urgent_request_goes_ahead_only_while_the_server_keeps_up() {
     }
 }
 
+#[test]
+fn the_clients_own_logins_keep_an_urgent_request_out_only_once_they_take_a_step() {
+    for (took, rivals, admitted) in [(100, 0, 1), (100, 1, 0), (200, 0, 0)] {
+        let mut scene = Scene::warm(ms(5));
+        scene.rivals = rivals;
+        let late = scene.arrive(30);
+        scene.now += ms(30);
+        assert_eq!(scene.arrive(100), []);
+        scene.finish_after(ms(took), &late);
+        scene.queue.admit_urgent((100, 0), scene.now);
+        assert_eq!(scene.admitted([100]).len(), admitted, "{took}, {rivals}");
+    }
+}
+
 impl Scene {
     /// The logins of a client without rivals have taken 300 ms once. Returns those that follow.
     fn after_slow_logins() -> (Self, Vec<Admission>) {
@@ -495,29 +536,33 @@ fn a_spell_goes_on_from_burst_to_burst_unless_releases_or_logins_have_kept_up() 
 }
 
 #[test]
-fn a_login_that_times_out_admits_nobody_and_drops_the_raised_time_unless_others_are_answered() {
-    for (took, answered, admitted, stays) in
-        [(300, 0, 2, true), (550, 0, 0, false), (550, 1, 0, true)]
-    {
-        let (mut scene, next) = Scene::raised();
-        if answered > 0 {
-            scene.finish_after(ms(300), &next[..answered]);
+fn a_login_that_fails_late_admits_nobody_and_drops_the_raised_time_unless_others_are_answered() {
+    for outcome in [LoginOutcome::TimedOut, LoginOutcome::Failed] {
+        for (took, answered, admitted, stays) in
+            [(300, 0, 2, true), (550, 0, 0, false), (550, 1, 0, true)]
+        {
+            let (mut scene, next) = Scene::raised();
+            if answered > 0 {
+                scene.finish_after(ms(300), &next[..answered]);
+            }
+            scene.now = next[1].at + ms(took);
+            assert_eq!(scene.end(&next[1..2], outcome).len(), admitted, "{outcome:?}");
+            assert_eq!(scene.expects_slow_logins(), stays, "{outcome:?}");
         }
-        scene.now = next[1].at + ms(took);
-        assert_eq!(scene.end(&next[1..2], LoginOutcome::TimedOut).len(), admitted);
-        assert_eq!(scene.expects_slow_logins(), stays);
     }
 }
 
 #[test]
-fn a_spell_does_not_include_a_time_in_which_logins_timed_out() {
-    let (mut scene, late) = Scene::clogged(100);
-    let further = scene.finish_after(ms(450), &late[..1]);
-    scene.now += ms(5_000);
-    scene.end(&further, LoginOutcome::TimedOut);
-    let probe = scene.probe_after(Duration::ZERO);
-    scene.finish_after(ms(450), &probe);
-    assert!(!scene.expects_slow_logins());
+fn a_spell_does_not_include_a_time_in_which_logins_failed_late() {
+    for outcome in [LoginOutcome::TimedOut, LoginOutcome::Failed] {
+        let (mut scene, late) = Scene::clogged(100);
+        let further = scene.finish_after(ms(450), &late[..1]);
+        scene.now += ms(5_000);
+        let mut probe = scene.end(&further, outcome);
+        probe.extend(scene.probe_after(Duration::ZERO));
+        scene.finish_after(ms(450), &probe);
+        assert!(!scene.expects_slow_logins(), "{outcome:?}");
+    }
 }
 
 #[test]
