@@ -27,7 +27,7 @@ const QUIET: Duration = Duration::from_secs(1);
 /// Requests that contend for a few locks may wait this long for a release, before the client tests
 /// whether more logins would help.
 const CONTENDED_WAIT: Duration = Duration::from_secs(3);
-/// Fewer hand-overs a second than this cannot keep a client or a server busy.
+/// Fewer requests a second than this cannot keep a client or a server busy.
 const BUSY_RATE: f64 = 100.0;
 
 /// The permission to open one connection.
@@ -345,9 +345,10 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// Whether further connections would only add waiters to a few locks. Each waiter makes the
     /// hand-overs of its lock cost more. That delays the logins too, and looks like a slow server.
     fn has_enough_connections(&self, AnsweredLogin { took, flow, .. }: AnsweredLogin) -> bool {
-        let needed_rate = self.waiting.len() as f64 / CONTENDED_WAIT.as_secs_f64();
+        let served_in_time = flow.served as f64 * CONTENDED_WAIT.div_duration_f64(took);
         self.waiting.is_contended()
-            && flow.served as f64 >= needed_rate.max(BUSY_RATE) * took.as_secs_f64()
+            && flow.entered as f64 >= BUSY_RATE * took.as_secs_f64()
+            && served_in_time >= self.waiting.len() as f64
             && flow.gave_up == 0
             && !Mutant::AdmitContenders.is_on()
     }

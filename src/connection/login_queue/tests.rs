@@ -176,7 +176,8 @@ fn late_logins_double_only_if_releases_serve_at_most_half_of_the_queue() {
 fn late_logins_admit_no_contenders_whom_releases_will_soon_serve() {
     for (requests, locks, releases, give_up, admitted) in [
         (100, (10, Mode::Exclusive), 12, 0, 0),
-        (100, (10, Mode::Exclusive), 8, 0, 2),
+        (12, (1, Mode::Exclusive), 2, 0, 0),
+        (8, (1, Mode::Exclusive), 2, 0, 2),
         (500, (10, Mode::Exclusive), 12, 0, 2),
         (100, (10, Mode::Exclusive), 12, 1, 2),
         (100, (10, Mode::Shared), 12, 0, 2),
