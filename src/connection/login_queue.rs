@@ -28,7 +28,9 @@ const QUIET: Duration = Duration::from_secs(1);
 /// whether more logins would help.
 const CONTENDED_WAIT: Duration = Duration::from_secs(3);
 /// Fewer requests a second than this cannot keep a client or a server busy.
-const BUSY_RATE: f64 = 100.0;
+const BUSY_RATE: f64 = 250.0;
+/// The longest login that this rate can explain. A longer one needs a higher rate, in proportion.
+const BUSY_LOGIN: Duration = Duration::from_millis(100);
 
 /// The permission to open one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -346,8 +348,9 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// hand-overs of its lock cost more. That delays the logins too, and looks like a slow server.
     fn has_enough_connections(&self, AnsweredLogin { took, flow, .. }: AnsweredLogin) -> bool {
         let served_in_time = flow.served as f64 * CONTENDED_WAIT.div_duration_f64(took);
+        let busy_rate = BUSY_RATE * took.div_duration_f64(BUSY_LOGIN).max(1.0);
         self.waiting.is_contended()
-            && flow.entered as f64 >= BUSY_RATE * took.as_secs_f64()
+            && flow.entered as f64 >= busy_rate * took.as_secs_f64()
             && served_in_time >= self.waiting.len() as f64
             && flow.gave_up == 0
             && !Mutant::AdmitContenders.is_on()

@@ -23,6 +23,8 @@ const NESTED_AFTER_WORK: Duration = Duration::from_millis(200);
 /// After this many requests have gone ahead in a row, the oldest one is served. A loop that acquires
 /// again after each release looks like endless nesting, and would otherwise starve all others.
 const MOST_AHEAD_IN_A_ROW: u32 = 4;
+/// So many requests for one lock can meet in the queue although that lock is mostly free.
+const NO_CROWD: usize = 4;
 
 /// Identifies a request. An older request has a lower rank.
 pub type Rank = (u64, u64);
@@ -103,7 +105,11 @@ impl<W> QueueOrder<W> {
     pub(super) fn remove(&mut self, rank: Rank) -> Option<W> {
         let (lock, waiter) = self.waiters.remove(&rank)?;
         self.by_lock.remove(&(lock, rank));
-        self.bystanders.remove(&rank);
+        // Otherwise, once two requests for a lightly used lock have met in the queue, each later one
+        // would find another, and wait behind the crowd.
+        if self.bystanders.remove(&rank) && self.ranks_for(lock).nth(NO_CROWD).is_none() {
+            self.bystanders.extend(self.oldest_for(lock));
+        }
         if self.is_empty() {
             *self = Self::new();
         }
@@ -143,8 +149,12 @@ impl<W> QueueOrder<W> {
     }
 
     fn oldest_for(&self, lock: LockKey) -> Option<Rank> {
-        let (its_lock, rank) = self.by_lock.range((lock, Rank::default())..).next()?;
-        (*its_lock == lock).then_some(*rank)
+        self.ranks_for(lock).next()
+    }
+
+    fn ranks_for(&self, lock: LockKey) -> impl Iterator<Item = Rank> {
+        let from_first = self.by_lock.range((lock, Rank::default())..);
+        from_first.map_while(move |(its_lock, rank)| (*its_lock == lock).then_some(*rank))
     }
 
     fn forget_old_grants(&mut self, now: Instant) {
@@ -234,18 +244,24 @@ mod tests {
     #[test]
     fn bystanders_go_ahead_only_while_most_requests_are_contenders() {
         let now = Instant::now();
-        let mut crowded = waiting_for(&[7, 7, 7, 7, 7, 8, 9], now);
-        assert_eq!(serve_all(&mut crowded), [1, 6, 7, 2, 3, 4, 5]);
-        let mut mixed = waiting_for(&[7, 7, 7, 8, 9], now);
-        assert_eq!(serve_all(&mut mixed), [1, 2, 3, 4, 5]);
+        let mut crowded = waiting_for(&[7, 7, 7, 7, 7, 7, 8, 9], now);
+        assert_eq!(serve_all(&mut crowded), [1, 7, 8, 2, 3, 4, 5, 6]);
+        let mut mixed = waiting_for(&[7, 7, 7, 7, 7, 7, 1, 2, 3, 4, 5], now);
+        assert_eq!(serve_all(&mut mixed), Vec::from_iter(1..=11));
+    }
+
+    #[test]
+    fn a_few_requests_for_one_lock_all_pass_a_crowd() {
+        let mut order = waiting_for(&[7, 7, 7, 7, 7, 7, 8, 8, 8], Instant::now());
+        assert_eq!(serve_all(&mut order), [1, 7, 8, 9, 2, 3, 4, 5, 6]);
     }
 
     #[test]
     fn a_reader_does_not_pass_the_contenders_for_its_lock() {
         let now = Instant::now();
-        let mut order = waiting_for(&[8, 8, 8, 8, 7, 7], now);
-        order.insert((7, 0), Wanted { lock: 7, mode: Mode::Shared }, (), now);
-        assert_eq!(serve_all(&mut order), [1, 5, 6, 7, 2, 3, 4]);
+        let mut order = waiting_for(&[8, 8, 8, 8, 8, 8, 7, 7, 7, 7, 7, 7], now);
+        order.insert((13, 0), Wanted { lock: 7, mode: Mode::Shared }, (), now);
+        assert_eq!(serve_all(&mut order), [1, 7, 8, 9, 2, 10, 11, 12, 13, 3, 4, 5, 6]);
     }
 
     #[test]

@@ -174,14 +174,16 @@ fn late_logins_double_only_if_releases_serve_at_most_half_of_the_queue() {
 
 #[test]
 fn late_logins_admit_no_contenders_whom_releases_will_soon_serve() {
-    for (requests, locks, releases, give_up, admitted) in [
-        (100, (10, Mode::Exclusive), 12, 0, 0),
-        (12, (1, Mode::Exclusive), 2, 0, 0),
-        (8, (1, Mode::Exclusive), 2, 0, 2),
-        (500, (10, Mode::Exclusive), 12, 0, 2),
-        (100, (10, Mode::Exclusive), 12, 1, 2),
-        (100, (10, Mode::Shared), 12, 0, 2),
-        (100, (60, Mode::Exclusive), 12, 0, 2),
+    for (requests, locks, took, releases, give_up, admitted) in [
+        (100, (10, Mode::Exclusive), 100, 12, 0, 0),
+        (30, (1, Mode::Exclusive), 100, 2, 0, 0),
+        (20, (1, Mode::Exclusive), 100, 2, 0, 2),
+        (90, (10, Mode::Exclusive), 200, 24, 0, 2),
+        (110, (10, Mode::Exclusive), 200, 24, 0, 0),
+        (500, (10, Mode::Exclusive), 100, 12, 0, 2),
+        (100, (10, Mode::Exclusive), 100, 12, 1, 2),
+        (100, (10, Mode::Shared), 100, 12, 0, 2),
+        (100, (70, Mode::Exclusive), 100, 12, 0, 2),
     ] {
         let (mut scene, late) = Scene::clogged(0);
         (scene.rivals, scene.locks) = (0, locks);
@@ -190,8 +192,8 @@ fn late_logins_admit_no_contenders_whom_releases_will_soon_serve() {
         for request in 50..50 + give_up {
             scene.queue.leave((request, 0), scene.now);
         }
-        let case = format!("{requests}, {locks:?}, {releases}, {give_up}");
-        assert_eq!(scene.finish_after(ms(100), &late[..1]).len(), admitted, "{case}");
+        let case = format!("{requests}, {locks:?}, {took}, {releases}, {give_up}");
+        assert_eq!(scene.finish_after(ms(took), &late[..1]).len(), admitted, "{case}");
     }
 }
 
