@@ -7,7 +7,7 @@
 //! grant, one request that arrives soon may go ahead.
 //!
 //! A request for a free lock must not wait behind a crowd that contends for a few others either. So
-//! while most requests are contenders, the rest go ahead.
+//! while most requests are contenders, the bystanders go ahead.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -44,8 +44,10 @@ pub struct Wanted {
 pub(super) struct QueueOrder<W> {
     waiters: BTreeMap<Rank, (LockKey, W)>,
     by_lock: BTreeSet<(LockKey, Rank)>,
-    /// All requests except the *contenders*, which are exclusive, and have found another request
-    /// for the same lock in the queue.
+    /// The exclusive requests that have found another one for the same lock in the queue.
+    contenders: BTreeSet<Rank>,
+    /// The requests that probably need not wait for their lock: those that have found no other one
+    /// for it in the queue, and readers that follow such a request.
     bystanders: BTreeSet<Rank>,
     /// Until when a request may go ahead, for each grant that none has followed yet.
     grants: VecDeque<Instant>,
@@ -60,6 +62,7 @@ impl<W> QueueOrder<W> {
         Self {
             waiters: BTreeMap::new(),
             by_lock: BTreeSet::new(),
+            contenders: BTreeSet::new(),
             bystanders: BTreeSet::new(),
             grants: VecDeque::new(),
             ahead: VecDeque::new(),
@@ -77,7 +80,7 @@ impl<W> QueueOrder<W> {
 
     /// Whether most requests would only wait for each other if they had a connection.
     pub(super) fn is_contended(&self) -> bool {
-        self.bystanders.len() * 2 < self.len()
+        self.contenders.len() * 2 > self.len()
     }
 
     pub(super) fn youngest(&self) -> Option<(Rank, &W)> {
@@ -88,8 +91,13 @@ impl<W> QueueOrder<W> {
     pub(super) fn insert(&mut self, rank: Rank, wanted: Wanted, waiter: W, now: Instant) -> bool {
         let Wanted { lock, mode } = wanted;
         let is_new = self.waiters.insert(rank, (lock, waiter)).is_none();
-        if is_new && (mode == Mode::Shared || self.oldest_for(lock).is_none()) {
-            self.bystanders.insert(rank);
+        if is_new {
+            let previous = self.ranks_for(lock).next_back();
+            if previous.is_some() && mode == Mode::Exclusive {
+                self.contenders.insert(rank);
+            } else if previous.is_none_or(|previous| self.bystanders.contains(&previous)) {
+                self.bystanders.insert(rank);
+            }
         }
         self.by_lock.insert((lock, rank));
         // A request that gives up stays in `ahead`, which must not grow while nobody is served.
@@ -105,6 +113,7 @@ impl<W> QueueOrder<W> {
     pub(super) fn remove(&mut self, rank: Rank) -> Option<W> {
         let (lock, waiter) = self.waiters.remove(&rank)?;
         self.by_lock.remove(&(lock, rank));
+        self.contenders.remove(&rank);
         // Otherwise, once two requests for a lightly used lock have met in the queue, each later one
         // would find another, and wait behind the crowd.
         if self.bystanders.remove(&rank) && self.ranks_for(lock).nth(NO_CROWD).is_none() {
@@ -152,9 +161,9 @@ impl<W> QueueOrder<W> {
         self.ranks_for(lock).next()
     }
 
-    fn ranks_for(&self, lock: LockKey) -> impl Iterator<Item = Rank> {
-        let from_first = self.by_lock.range((lock, Rank::default())..);
-        from_first.map_while(move |(its_lock, rank)| (*its_lock == lock).then_some(*rank))
+    fn ranks_for(&self, lock: LockKey) -> impl DoubleEndedIterator<Item = Rank> {
+        let all = (lock, Rank::default())..=(lock, (u64::MAX, u64::MAX));
+        self.by_lock.range(all).map(|(_, rank)| *rank)
     }
 
     fn forget_old_grants(&mut self, now: Instant) {
@@ -257,11 +266,13 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_does_not_pass_the_contenders_for_its_lock() {
+    fn readers_pass_a_crowd_unless_they_belong_to_it() {
         let now = Instant::now();
-        let mut order = waiting_for(&[8, 8, 8, 8, 8, 8, 7, 7, 7, 7, 7, 7], now);
-        order.insert((13, 0), Wanted { lock: 7, mode: Mode::Shared }, (), now);
-        assert_eq!(serve_all(&mut order), [1, 7, 8, 9, 2, 10, 11, 12, 13, 3, 4, 5, 6]);
+        let mut order = waiting_for(&[8; 10], now);
+        for (request, lock) in (11..).zip([8, 9, 9, 9]) {
+            order.insert((request, 0), Wanted { lock, mode: Mode::Shared }, (), now);
+        }
+        assert_eq!(serve_all(&mut order), [1, 12, 13, 14, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
     }
 
     #[test]
