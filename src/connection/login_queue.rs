@@ -60,8 +60,7 @@ pub enum QueueAnswer<C> {
 pub enum LastUse {
     /// The server has answered its request.
     Served,
-    /// Its request has given up before that. Such connections can circulate at any rate without
-    /// serving anybody, so they do not show that the client has enough.
+    /// Its request has given up before that.
     InVain,
 }
 
@@ -201,7 +200,10 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// Gives an unused connection to the next request in the queue. Returns it if nobody waits.
     pub fn offer(&mut self, connection: C, last_use: LastUse) -> Option<C> {
         let Some((rank, waiter)) = self.remove_next() else { return Some(connection) };
-        self.flow.served += u64::from(last_use == LastUse::Served);
+        match last_use {
+            LastUse::Served => self.flow.served += 1,
+            LastUse::InVain => self.flow.after_vain_use += 1,
+        }
         self.answers.insert(rank, QueueAnswer::Reuse(connection));
         self.woken.push(waiter);
         None
@@ -337,7 +339,11 @@ impl<W: Clone, C> LoginQueue<W, C> {
         // The client's own logins are no reason to fail a request that would log in within a step.
         let harmless = if took < TOLERABLE_DELAY { own_ahead } else { 0 };
         let ahead = ahead.map(|ahead| ahead.saturating_sub(harmless));
-        let has_room = more > 0 || self.times.is_undisturbed(AnsweredLogin { ahead, ..answered });
+        let is_undisturbed = self.times.is_undisturbed(AnsweredLogin { ahead, ..answered });
+        // If releases serve most of the arriving requests, the server may be at its limit. All of
+        // them would become urgent in turn, and their logins would take its time from the locks.
+        let is_burst = flow.is_starved() || flow.entered == 0;
+        let has_room = !self.times.is_late(took) || (is_burst && (more > 0 || is_undisturbed));
         self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
         // Only a further login can confirm a spell, and a burst may be over before the next probe.
         let tests_spell = begins_spell && flow.is_starved();
@@ -390,7 +396,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
     }
 
     fn remove_next(&mut self) -> Option<(Rank, W)> {
-        let rank = self.waiting.choose_next()?;
+        let rank = self.waiting.choose_next(self.flow.since(self.flow_when_formed))?;
         Some((rank, self.remove(rank)?))
     }
 

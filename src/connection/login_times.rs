@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::queue_flow::QueueFlow;
+use crate::protocol::Mutant;
 
 /// The expected time of a login until the client's first one has succeeded.
 const FIRST_GUESS: Duration = Duration::from_millis(300);
@@ -77,6 +78,7 @@ struct SlowSpell {
     slowest: Duration,
     total: Duration,
     logins: u32,
+    /// Whether a login that began during the spell was an outlier.
     has_outlier: bool,
     /// Whether the latest login was late although it began during the spell. The earlier ones may
     /// all have met one stall.
@@ -149,20 +151,25 @@ impl LoginTimes {
         spell.slowest = slowest;
         spell.total += took;
         spell.logins += 1;
-        spell.has_outlier |= login.is_outlier;
         let average = spell.total / spell.logins;
         let length = now - spell.since;
         spell.is_confirmed = took <= length;
+        spell.has_outlier |= login.is_outlier && spell.is_confirmed;
         let is_proven = is_needed && spell.is_confirmed;
         // Once the clients hold back, a backlog is gone after one login's time. But some clients of
         // a fleet may not hold back yet, so the more logins there are, the longer this waits.
         let crowd = PATIENCE_PER_LOGIN * login.ahead.unwrap_or(0).min(LARGE_CROWD) as u32;
         let outlasts_backlog = length >= LASTING.max(average * 3).max(crowd);
-        let is_short = flow.since(spell.flow).falls_behind();
+        let flow = flow.since(spell.flow);
         // Logins that are much slower than the spell's fastest have probably met a growing backlog.
         let is_steady = spell.has_outlier || average < spell.fastest * 2 + TOLERABLE_DELAY;
-        let is_plausible = is_short && is_steady;
-        let rises = is_proven || (outlasts_backlog && is_plausible && login.flow.falls_behind());
+        let is_plausible = flow.falls_behind() && is_steady;
+        // A server that the locks themselves overload is steady too, and each further connection
+        // makes it slower. But it still serves a good part of the requests, and in order.
+        let is_no_overload =
+            flow.is_badly_starved() || spell.has_outlier || Mutant::AdmitDuringOverload.is_on();
+        let rises = is_proven
+            || (outlasts_backlog && is_plausible && is_no_overload && login.flow.falls_behind());
         if rises {
             self.raised = Some(Raised {
                 time: average,

@@ -8,6 +8,10 @@
 //!
 //! A request for a free lock must not wait behind a crowd that contends for a few others either. So
 //! while most requests are contenders, the bystanders go ahead.
+//!
+//! At an overloaded server, the oldest request has too little time left to finish, and so has the
+//! next one by then. The server would work only for requests that fail. So while that happens, the
+//! youngest request goes ahead.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -23,6 +27,8 @@ const NESTED_AFTER_WORK: Duration = Duration::from_millis(200);
 /// After this many requests have gone ahead in a row, the oldest one is served. A loop that acquires
 /// again after each release looks like endless nesting, and would otherwise starve all others.
 const MOST_AHEAD_IN_A_ROW: u32 = 4;
+/// The same while connections are used in vain, because the oldest request then wastes its turn.
+const MOST_AHEAD_DURING_WASTE: u32 = 16;
 /// So many requests for one lock can meet in the queue although that lock is mostly free.
 const NO_CROWD: usize = 4;
 
@@ -137,10 +143,13 @@ impl<W> QueueOrder<W> {
         self.grants.push_back(now + if is_generous { NESTED_AFTER_WORK } else { NESTED_AT_ONCE });
     }
 
-    /// Chooses the request to serve, which the caller then has to remove.
-    pub(super) fn choose_next(&mut self) -> Option<Rank> {
-        while self.ahead_in_a_row < MOST_AHEAD_IN_A_ROW
-            && let Some(lock) = self.lock_of_bystander().or_else(|| self.ahead.pop_front())
+    /// Chooses the request to serve, which the caller then has to remove. `flow` is the queue's flow
+    /// since it formed.
+    pub(super) fn choose_next(&mut self, flow: QueueFlow) -> Option<Rank> {
+        let prefers_young = flow.wastes_connections() && !Mutant::ServeOldestInVain.is_on();
+        let most = if prefers_young { MOST_AHEAD_DURING_WASTE } else { MOST_AHEAD_IN_A_ROW };
+        while self.ahead_in_a_row < most
+            && let Some(lock) = self.lock_of_bystander().or_else(|| self.take_ahead(prefers_young))
         {
             if let Some(rank) = self.oldest_for(lock) {
                 self.ahead_in_a_row += 1;
@@ -149,6 +158,14 @@ impl<W> QueueOrder<W> {
         }
         self.ahead_in_a_row = 0;
         self.waiters.keys().next().copied()
+    }
+
+    /// Takes the lock of a request that may go ahead although it is no bystander.
+    fn take_ahead(&mut self, prefers_young: bool) -> Option<LockKey> {
+        if !prefers_young {
+            return self.ahead.pop_front();
+        }
+        self.ahead.pop_back().or_else(|| self.waiters.values().next_back().map(|(lock, _)| *lock))
     }
 
     /// The lock of the oldest bystander, if that may go ahead.
@@ -177,7 +194,7 @@ impl<W> QueueOrder<W> {
 mod tests {
     use super::*;
 
-    const FAILING: QueueFlow = QueueFlow { entered: 9, served: 7, gave_up: 1 };
+    const FAILING: QueueFlow = QueueFlow { entered: 9, served: 7, after_vain_use: 0, gave_up: 1 };
     const WORKING: QueueFlow = QueueFlow { served: 8, ..FAILING };
 
     fn exclusive(lock: LockKey) -> Wanted {
@@ -194,8 +211,12 @@ mod tests {
     }
 
     fn serve_all(order: &mut QueueOrder<()>) -> Vec<u64> {
+        serve_all_during(WORKING, order)
+    }
+
+    fn serve_all_during(flow: QueueFlow, order: &mut QueueOrder<()>) -> Vec<u64> {
         let next = || {
-            let rank = order.choose_next()?;
+            let rank = order.choose_next(flow)?;
             order.remove(rank).map(|()| rank.0)
         };
         std::iter::from_fn(next).collect()
@@ -248,6 +269,19 @@ mod tests {
         order.note_grant(9, WORKING, now);
         order.insert((4, 0), exclusive(7), (), now);
         assert_eq!(serve_all(&mut order), [2, 1, 3, 4]);
+    }
+
+    #[test]
+    fn the_youngest_requests_go_ahead_while_connections_are_used_in_vain() {
+        let now = Instant::now();
+        let wasteful = QueueFlow { after_vain_use: 1, ..WORKING };
+        let mut many = waiting_for(&Vec::from_iter(1..=19), now);
+        let oldest_after_sixteen = Vec::from_iter((4..=19).rev().chain([1, 3, 2]));
+        assert_eq!(serve_all_during(wasteful, &mut many), oldest_after_sixteen);
+        let mut same_lock = waiting_for(&[7, 8, 9, 8], now);
+        assert_eq!(serve_all_during(wasteful, &mut same_lock), [2, 4, 3, 1]);
+        let mut rare = waiting_for(&[7, 8, 9], now);
+        assert_eq!(serve_all_during(QueueFlow { served: 32, ..wasteful }, &mut rare), [1, 2, 3]);
     }
 
     #[test]

@@ -140,6 +140,46 @@ fn a_fleet_that_takes_its_backlog_for_a_slow_server_still_recovers() {
     }
 }
 
+/// For five seconds after the fault, the server is too slow for the requests. Before and afterwards,
+/// they take four fifths of its time. Returns the grants a second once it has been fast for 4 s.
+fn grants_after_overload(seed: u64, fault: Fault, hosts: usize, mutant: Option<Mutant>) -> u64 {
+    let [usual, slow] = [800, 1_360].map(|other| Some(Costs { other, ..COSTS }));
+    let mut world = service(seed, PATIENCES[0], hosts, |setup| {
+        setup.is_resp2 = false;
+        disturb(setup, fault, mutant);
+        (setup.costs, setup.queueing) = (usual, 5 * SECOND);
+    });
+    world.run_until(DISTURBED_AT, |_| false);
+    world.setup.costs = slow;
+    world.run_until(DISTURBED_AT + 5 * SECOND, |_| false);
+    world.setup.costs = usual;
+    world.run_until(DISTURBED_AT + 9 * SECOND, |_| false);
+    let before = world.stats.sections;
+    world.run_until(DISTURBED_AT + 11 * SECOND, |_| false);
+    assert_eq!(world.judge.violation, None, "seed {seed}");
+    (world.stats.sections - before) / 2
+}
+
+#[test]
+fn a_service_recovers_from_more_requests_than_the_server_could_serve() {
+    for seed in 1..=share_of(4) {
+        for fault in [Fault::Stall, Fault::Restart] {
+            for hosts in [1, 5, 10] {
+                let grants = grants_after_overload(seed, fault, hosts, None);
+                assert!(grants >= RATE * 9 / 10, "seed {seed}, {fault:?}, {hosts} hosts: {grants}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_overload_outlasts_its_cause_if_the_clients_add_connections_or_serve_their_oldest_acquires() {
+    for mutant in [Mutant::AdmitDuringOverload, Mutant::ServeOldestInVain] {
+        let grants = grants_after_overload(1, Fault::Restart, 10, Some(mutant));
+        assert!(grants < RATE * 3 / 4, "{mutant:?}: {grants} grants");
+    }
+}
+
 /// The requests want 13 locks, each of which is held for a third of the time. Returns the grants in
 /// the sixth second after a restart.
 fn grants_of_popular_locks(seed: u64, mutant: Option<Mutant>) -> u64 {

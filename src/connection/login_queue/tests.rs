@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::protocol::Mode;
 
@@ -61,7 +63,10 @@ impl Scene {
     }
 
     fn fetch(&mut self) -> Vec<Admission> {
-        let woken = self.queue.take_woken();
+        let mut woken = self.queue.take_woken();
+        // A request that is woken twice asks only once.
+        let mut seen = BTreeSet::new();
+        woken.retain(|request| seen.insert(*request));
         self.admitted(woken)
     }
 
@@ -161,9 +166,9 @@ fn late_logins_double_only_if_the_logins_ahead_cannot_explain_their_delay() {
 }
 
 #[test]
-fn late_logins_double_only_if_releases_serve_at_most_half_of_the_queue() {
+fn late_logins_double_only_if_at_most_half_of_the_queue_gets_a_connection() {
     for (releases, last_use, admitted) in
-        [(50, LastUse::Served, 2), (60, LastUse::InVain, 2), (60, LastUse::Served, 0)]
+        [(50, LastUse::Served, 2), (60, LastUse::InVain, 0), (60, LastUse::Served, 0)]
     {
         let (mut scene, late) = Scene::clogged(100);
         scene.rivals = 0;
@@ -433,21 +438,23 @@ fn a_login_that_others_may_have_delayed_neither_raises_the_expected_time_nor_adm
 }
 
 #[test]
-fn a_client_whose_releases_serve_most_of_the_queue_admits_only_urgent_requests() {
-    let (mut scene, next) = Scene::after_slow_logins();
-    scene.arrive(10);
-    scene.release(6, LastUse::Served);
-    assert_eq!(scene.finish_after(ms(300), &next[..1]), []);
-    assert!(!scene.expects_slow_logins());
-    scene.queue.admit_urgent((500, 0), scene.now);
-    assert_eq!(scene.admitted([500]).len(), 1);
+fn a_client_whose_releases_serve_most_of_the_queue_admits_only_urgent_requests_of_a_burst() {
+    for (arrivals, admitted) in [(0, 1), (10, 0)] {
+        let (mut scene, next) = Scene::after_slow_logins();
+        scene.arrive(arrivals);
+        scene.release(6, LastUse::Served);
+        assert_eq!(scene.finish_after(ms(300), &next[..1]), []);
+        assert!(!scene.expects_slow_logins());
+        scene.queue.admit_urgent((500, 0), scene.now);
+        assert_eq!(scene.admitted([500]).len(), admitted, "{arrivals}");
+    }
 }
 
 #[test]
-fn beside_rivals_only_a_lasting_shortage_raises_the_expected_time() {
+fn beside_rivals_only_a_severe_and_lasting_shortage_raises_the_expected_time() {
     for (backlog, then, releases, rivals, rises) in [
-        (450, 450, 80, 40, true),
-        (450, 450, 90, 40, false),
+        (450, 450, 25, 40, true),
+        (450, 450, 26, 40, false),
         (450, 450, 0, 100, false),
         (800, 450, 0, 40, false),
         (420, 1_500, 0, 40, false),
