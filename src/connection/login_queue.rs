@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use super::grant_timer::GrantTimer;
 use super::login_times::{AnsweredLogin, LoginTimes, TOLERABLE_DELAY};
 use super::queue_flow::QueueFlow;
 use super::queue_order::{LockKey, QueueOrder, Rank, Wanted};
@@ -78,6 +79,7 @@ impl LastUse {
 /// [`take_woken`](Self::take_woken).
 pub struct LoginQueue<W, C> {
     times: LoginTimes,
+    grant_timer: GrantTimer,
     /// The logins that are unfinished or were late, since the latest one that succeeded in time.
     /// The value is the length of a pause in the client's demand after which a login stops counting.
     /// The server has then finished it, and it must not hold up the next burst.
@@ -110,6 +112,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
     pub fn new(now: Instant) -> Self {
         Self {
             times: LoginTimes::default(),
+            grant_timer: GrantTimer::default(),
             logins: BTreeMap::new(),
             active_at: now,
             latest: Admission {
@@ -146,6 +149,9 @@ impl<W: Clone, C> LoginQueue<W, C> {
         self.forget_logins(|login| login.at + COUNTS_FOR <= now);
         let pause = now - std::mem::replace(&mut self.active_at, now);
         if let Some(answer) = self.answers.remove(&rank) {
+            if matches!(answer, QueueAnswer::Reuse(_)) {
+                self.grant_timer.start(rank.1, self.latest_time, now);
+            }
             return answer;
         }
         if self.waiting.is_empty() {
@@ -192,8 +198,10 @@ impl<W: Clone, C> LoginQueue<W, C> {
         None
     }
 
-    /// Notes that the client has been granted a lock, so that a nested acquire may follow.
-    pub fn note_grant(&mut self, lock: LockKey, now: Instant) {
+    /// Notes that the client has been granted a lock, so that a nested acquire may follow. `hold`
+    /// is the second part of the request's rank.
+    pub fn note_grant(&mut self, lock: LockKey, hold: u64, now: Instant) {
+        self.grant_timer.note_grant(hold, now);
         self.waiting.note_grant(lock, self.flow.since(self.flow_when_formed), now);
     }
 
@@ -311,7 +319,8 @@ impl<W: Clone, C> LoginQueue<W, C> {
         self.answered_logins += 1;
         let is_outlier = self.times.note_order(login.at, took);
         let flow = self.flow.since(login.flow);
-        let answered = AnsweredLogin { took, ahead, is_outlier, flow };
+        let has_quick_grant = self.grant_timer.was_quick_during(login.at, took);
+        let answered = AnsweredLogin { took, ahead, is_outlier, has_quick_grant, flow };
         self.times.note_login(answered, now);
         let has_enough = self.has_enough_connections(answered);
         let begins_spell = !self.times.has_slow_spell() && !has_enough;
@@ -342,8 +351,9 @@ impl<W: Clone, C> LoginQueue<W, C> {
         let is_undisturbed = self.times.is_undisturbed(AnsweredLogin { ahead, ..answered });
         // If releases serve most of the arriving requests, the server may be at its limit. All of
         // them would become urgent in turn, and their logins would take its time from the locks.
-        let is_burst = flow.is_starved() || flow.entered == 0;
-        let has_room = !self.times.is_late(took) || (is_burst && (more > 0 || is_undisturbed));
+        let is_no_overload = flow.is_starved() || flow.entered == 0 || has_quick_grant;
+        let has_room =
+            !self.times.is_late(took) || (is_no_overload && (more > 0 || is_undisturbed));
         self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
         // Only a further login can confirm a spell, and a burst may be over before the next probe.
         let tests_spell = begins_spell && flow.is_starved();

@@ -35,6 +35,8 @@ pub(super) struct AnsweredLogin {
     /// Whether a login that began later was answered in less than half the time. A server works
     /// through its backlog in order, so this one was slow for another reason.
     pub(super) is_outlier: bool,
+    /// Whether a lock was granted meanwhile in a small part of this time, on another connection.
+    pub(super) has_quick_grant: bool,
     /// The queue's flow during the login.
     pub(super) flow: QueueFlow,
 }
@@ -165,9 +167,12 @@ impl LoginTimes {
         let is_steady = spell.has_outlier || average < spell.fastest * 2 + TOLERABLE_DELAY;
         let is_plausible = flow.falls_behind() && is_steady;
         // A server that the locks themselves overload is steady too, and each further connection
-        // makes it slower. But it still serves a good part of the requests, and in order.
-        let is_no_overload =
-            flow.is_badly_starved() || spell.has_outlier || Mutant::AdmitDuringOverload.is_on();
+        // makes it slower. But it still serves a good part of the requests, it answers in order, and
+        // its grants are as slow as its logins.
+        let is_no_overload = flow.is_badly_starved()
+            || spell.has_outlier
+            || login.has_quick_grant
+            || Mutant::AdmitDuringOverload.is_on();
         let rises = is_proven
             || (outlasts_backlog && is_plausible && is_no_overload && login.flow.falls_behind());
         if rises {

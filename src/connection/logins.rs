@@ -38,9 +38,9 @@ impl Logins {
 
     /// See [`LoginQueue::note_grant`]. In a cluster, the nested acquire may go to any node. This
     /// wakes nobody, so the caller may hold the mutex of a lock object.
-    pub(super) fn note_grant(&self, granted: LockKey) {
+    pub(super) fn note_grant(&self, granted: LockKey, hold: u64) {
         for (_, queue) in lock(&self.queues).iter_mut().filter(|(_, queue)| queue.waiters() > 0) {
-            queue.note_grant(granted, Instant::now());
+            queue.note_grant(granted, hold, Instant::now());
         }
     }
 

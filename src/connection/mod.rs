@@ -11,6 +11,7 @@ mod connector;
 mod credentials;
 mod descriptor_peak;
 mod driver;
+mod grant_timer;
 mod idle_connections;
 mod list_caches;
 mod login_queue;

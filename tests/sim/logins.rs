@@ -91,7 +91,7 @@ impl World {
         let (host, lock) = (self.host_of(actor), self.setup.actors[actor].lock as u64);
         let now = self.instant(host);
         if let Some(logins) = &mut self.hosts[host].logins {
-            logins.note_grant(lock, now);
+            logins.note_grant(lock, self.actors[actor].attempt.hold, now);
         }
     }
 

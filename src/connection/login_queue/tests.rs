@@ -266,7 +266,7 @@ fn the_youngest_request_keeps_the_time_of_the_probes() {
 #[test]
 fn a_request_that_goes_ahead_passes_on_the_time_of_the_probes() {
     let (mut scene, _) = Scene::clogged(3);
-    scene.queue.note_grant(0, scene.now);
+    scene.queue.note_grant(0, 0, scene.now);
     scene.arrive(1);
     scene.queue.offer(77, LastUse::Served);
     assert_eq!(scene.queue.take_woken(), [12, 13]);
@@ -469,6 +469,22 @@ fn beside_rivals_only_a_severe_and_lasting_shortage_raises_the_expected_time() {
         scene.finish_after(ms(then), &probe);
         let case = format!("{backlog}, {then}, {releases}, {rivals}");
         assert_eq!(scene.queue.times.expected() > FAST, rises, "{case}");
+    }
+}
+
+#[test]
+fn a_mild_shortage_raises_the_expected_time_only_if_open_connections_are_much_quicker() {
+    for (granted, grant_time, rises) in [(0, 50, true), (0, 60, false), (7, 50, false)] {
+        let (mut scene, late) = Scene::clogged(100);
+        scene.rivals = 3;
+        scene.release(60, LastUse::Served);
+        scene.finish_after(ms(450), &late);
+        let probe = scene.probe_after(PROBE_INTERVAL);
+        scene.arrive(100);
+        scene.release(60, LastUse::Served);
+        scene.queue.note_grant(0, granted, scene.now + ms(grant_time));
+        scene.finish_after(ms(450), &probe);
+        assert_eq!(scene.expects_slow_logins(), rises, "{granted}, {grant_time} ms");
     }
 }
 
