@@ -17,6 +17,8 @@ use crate::protocol::Mutant;
 
 /// So many logins are a pattern, and not an accident.
 const MANY_LOGINS: usize = 8;
+/// A login uses up at most so many ids, because with RESP2 it opens two connections.
+const IDS_PER_LOGIN: u64 = 2;
 /// While requests queue, one of them logs in at least this often, which is called a *probe*. The
 /// network may have lost the late logins, or another server may have become the master.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -322,7 +324,8 @@ impl<W: Clone, C> LoginQueue<W, C> {
         let has_quick_grant = self.grant_timer.was_quick_during(login.at, took);
         let answered = AnsweredLogin { took, ahead, is_outlier, has_quick_grant, flow };
         self.times.note_login(answered, now);
-        let has_enough = self.has_enough_connections(answered);
+        let is_overloaded = self.is_overloaded_by_fleet(answered, own_ahead);
+        let has_enough = is_overloaded || self.has_enough_connections(answered);
         let begins_spell = !self.times.has_slow_spell() && !has_enough;
         let more = if !self.times.is_late(took) {
             // A server works through its backlog in order. So an earlier login that is still
@@ -352,12 +355,21 @@ impl<W: Clone, C> LoginQueue<W, C> {
         // If releases serve most of the arriving requests, the server may be at its limit. All of
         // them would become urgent in turn, and their logins would take its time from the locks.
         let is_no_overload = flow.is_starved() || flow.entered == 0 || has_quick_grant;
-        let has_room =
-            !self.times.is_late(took) || (is_no_overload && (more > 0 || is_undisturbed));
+        let may_have_room = is_no_overload && !is_overloaded && (more > 0 || is_undisturbed);
+        let has_room = may_have_room || !self.times.is_late(took);
         self.has_room_until = has_room.then(|| now + took + TOLERABLE_DELAY);
         // Only a further login can confirm a spell, and a burst may be over before the next probe.
         let tests_spell = begins_spell && flow.is_starved();
         more.max(usize::from(is_probe_due || tests_spell))
+    }
+
+    /// Whether the server is too slow for the connections that are already open, while other clients
+    /// open more. Each of them is starved then, and together they would keep the overload going.
+    fn is_overloaded_by_fleet(&self, login: AnsweredLogin, own_ahead: u64) -> bool {
+        login.ahead.is_some_and(|ahead| ahead > own_ahead + IDS_PER_LOGIN)
+            && login.took >= TOLERABLE_DELAY
+            && !login.has_quick_grant
+            && self.flow.since(self.flow_when_formed).wastes_connections()
     }
 
     /// Whether further connections would only add waiters to a few locks. Each waiter makes the

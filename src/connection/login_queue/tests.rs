@@ -489,6 +489,26 @@ fn a_mild_shortage_raises_the_expected_time_only_if_open_connections_are_much_qu
 }
 
 #[test]
+fn beside_rivals_a_client_whose_connections_are_used_in_vain_opens_no_more() {
+    for (rivals, last_use, grant_time, grows) in [
+        (3, LastUse::InVain, 100, false),
+        (0, LastUse::InVain, 100, true),
+        (3, LastUse::Served, 100, true),
+        (3, LastUse::InVain, 10, true),
+    ] {
+        let (mut scene, next) = Scene::after_slow_logins();
+        scene.rivals = rivals;
+        scene.arrive(100);
+        scene.release(1, last_use);
+        scene.queue.note_grant(0, 0, scene.now + ms(grant_time));
+        scene.finish_after(ms(300), &next[..1]);
+        scene.queue.admit_urgent((500, 0), scene.now);
+        let has_grown = [scene.expects_slow_logins(), !scene.admitted([500]).is_empty()];
+        assert_eq!(has_grown, [grows; 2], "{rivals}, {last_use:?}, {grant_time} ms");
+    }
+}
+
+#[test]
 fn any_number_of_rivals_delays_a_raise_only_for_a_bounded_time() {
     let (mut scene, late) = Scene::clogged(100);
     scene.finish_after(ms(300), &late);
