@@ -366,10 +366,12 @@ impl<W: Clone, C> LoginQueue<W, C> {
     /// Whether the server is too slow for the connections that are already open, while other clients
     /// open more. Each of them is starved then, and together they would keep the overload going.
     fn is_overloaded_by_fleet(&self, login: AnsweredLogin, own_ahead: u64) -> bool {
+        let flow = self.flow.since(self.flow_when_formed);
         login.ahead.is_some_and(|ahead| ahead > own_ahead + IDS_PER_LOGIN)
             && login.took >= TOLERABLE_DELAY
             && !login.has_quick_grant
-            && self.flow.since(self.flow_when_formed).wastes_connections()
+            && flow.has_turnover()
+            && flow.wastes_connections()
     }
 
     /// Whether further connections would only add waiters to a few locks. Each waiter makes the

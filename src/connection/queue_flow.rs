@@ -42,6 +42,11 @@ impl QueueFlow {
         self.after_vain_use * 32 > self.served
     }
 
+    /// Whether enough connections come back to show how fast they are. With long holds, few do.
+    pub(super) fn has_turnover(self) -> bool {
+        self.served * 16 >= self.entered
+    }
+
     /// Whether at most half of the requests get a connection.
     pub(super) fn is_starved(self) -> bool {
         self.handed_over() * 2 <= self.entered

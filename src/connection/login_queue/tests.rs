@@ -490,21 +490,23 @@ fn a_mild_shortage_raises_the_expected_time_only_if_open_connections_are_much_qu
 
 #[test]
 fn beside_rivals_a_client_whose_connections_are_used_in_vain_opens_no_more() {
-    for (rivals, last_use, grant_time, grows) in [
-        (3, LastUse::InVain, 100, false),
-        (0, LastUse::InVain, 100, true),
-        (3, LastUse::Served, 100, true),
-        (3, LastUse::InVain, 10, true),
+    for (rivals, served, in_vain, grant_time, grows) in [
+        (3, 100, 5, 100, false),
+        (0, 100, 5, 100, true),
+        (3, 10, 5, 100, true),
+        (3, 100, 0, 100, true),
+        (3, 100, 5, 10, true),
     ] {
         let (mut scene, next) = Scene::after_slow_logins();
         scene.rivals = rivals;
-        scene.arrive(100);
-        scene.release(1, last_use);
+        scene.arrive(300);
+        scene.release(served, LastUse::Served);
+        scene.release(in_vain, LastUse::InVain);
         scene.queue.note_grant(0, 0, scene.now + ms(grant_time));
         scene.finish_after(ms(300), &next[..1]);
         scene.queue.admit_urgent((500, 0), scene.now);
         let has_grown = [scene.expects_slow_logins(), !scene.admitted([500]).is_empty()];
-        assert_eq!(has_grown, [grows; 2], "{rivals}, {last_use:?}, {grant_time} ms");
+        assert_eq!(has_grown, [grows; 2], "{rivals}, {served}, {in_vain}, {grant_time} ms");
     }
 }
 
