@@ -372,6 +372,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             && !login.has_quick_grant
             && flow.has_turnover()
             && flow.wastes_connections()
+            && !Mutant::AdmitDuringOverload.is_on()
     }
 
     /// Whether further connections would only add waiters to a few locks. Each waiter makes the
