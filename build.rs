@@ -17,6 +17,10 @@ mod exit;
 #[path = "src/bin/portalock/pages.rs"]
 mod pages;
 
+// The feature `mutants` enables clap without using it. Cargo.toml gives the reason.
+#[cfg(feature = "mutants")]
+use clap as _;
+
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rustc-check-cfg=cfg(instrumented)"); // set by `./dev sanitize`

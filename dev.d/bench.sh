@@ -28,18 +28,25 @@ need_postgres() {
     PATH=$PATH:${programs[-1]%/*}
 }
 
+# Debian's Node.js is too old.
+need_node() {
+    local oldest=26 version
+    PATH=$TARGET/bench/nodejs/bin:$PATH
+    version=$(node -p 'parseInt(process.versions.node)' 2>/dev/null)
+    [ "${version:-0}" -ge $oldest ] || conda_install "$TARGET/bench/nodejs" nodejs $oldest
+}
+
 need_bench() {
-    need_rust && need_redis && need_etcd && need_postgres && need_ruby &&
-        need node nodejs npm npm go golang-go pkg-config pkg-config strace strace openssl openssl || return
+    need_rust && need_redis && need_etcd && need_postgres && need_ruby && need_node &&
+        need go golang-go pkg-config pkg-config strace strace openssl openssl || return
     [ -d /usr/share/gocode/src/github.com/gomodule/redigo ] || install golang-github-gomodule-redigo-dev || return
     need_python "${BENCH_PYTHON%/bin/python}" portalocker,redis,redis_lock,etcd3gw,psycopg \
         portalocker==4.5.0 redis==8.1.0 python-redis-lock==4.0.1 etcd3gw==2.7.0 'psycopg[binary]==3.3.9' || return
-    if [ ! -d "$BENCH_NODE/node_modules/redlock" ] || [ ! -d "$BENCH_NODE/node_modules/ioredis" ]; then
-        echo "dev: installing redlock and ioredis from npm into $BENCH_NODE"
-        mkdir -p "$BENCH_NODE" &&
-            npm install --silent --no-fund --no-audit --prefix "$BENCH_NODE" redlock@4.2.0 ioredis@5 ||
-            return
-    fi
+    local packages=(redlock@4.2.0 ioredis@6.2.0)
+    [ "$(cat "$BENCH_NODE/versions" 2>/dev/null)" != "${packages[*]}" ] || return 0
+    echo "dev: installing ${packages[*]} from npm into $BENCH_NODE"
+    mkdir -p "$BENCH_NODE" && npm install --silent --no-fund --no-audit --prefix "$BENCH_NODE" "${packages[@]}" &&
+        echo "${packages[*]}" >"$BENCH_NODE/versions"
 }
 
 # build_pairs LIBRARY COMMAND: installs these files for the bench, and builds the C and Go programs with the library.
@@ -72,8 +79,8 @@ cmd_bench() {
     if [[ " $* " == *" --quick "* ]]; then
         # A quick run only shows that the bench works, so it needs no optimised build. It has the features of the tests, and so
         # uses what is compiled for them. An example brings in the dependencies of the tests, and their features.
-        profile=debug settings=(--features tested) own=$TARGET/debug library=$TARGET/debug/deps/libportalock.so
-        cargo build --locked --features "command simulation" --example leader --bin portalock || exit
+        profile=debug settings=(--features tested) own=$TARGET/debug library=$TARGET/debug/libportalock.so
+        cargo build --locked --features "command simulation" --example leader --lib --bin portalock || exit
     else
         own=$TARGET/bench/library/release
         export CARGO_PROFILE_RELEASE_DEBUG=false

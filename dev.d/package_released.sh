@@ -16,6 +16,13 @@ leave_out() {
     fi
 }
 
+# adapt_to_build_folder TESTS: the tests of 0.12.0 and earlier look for the library where cargo put it before Rust 1.100.
+adapt_to_build_folder() {
+    cp tests/support/artifacts.rs "$1/support" && echo 'pub mod artifacts;' >>"$1/support/mod.rs" &&
+        sed -i 's/let deps = .*/let deps = super::artifacts::folder_of("portalock");/' "$1/support/program.rs" &&
+        sed -i 's/ancestors().nth(2)/ancestors().nth(5)/' "$1/support/go.rs" "$1/programs/examples.rs"
+}
+
 # released_tree FOLDER REVISION: puts today's sources and the tests of the release together. Today's files keep their times, so
 # cargo compiles the library again only after a change.
 released_tree() {
@@ -26,6 +33,7 @@ released_tree() {
     # The owner may have renamed the Go module since.
     module=$(git show "$2:bindings/go/go.mod" | sed -n 's/^module //p') &&
         find "$1" \( -name '*.go' -o -name go.mod \) -exec sed -i "s|$module|$GO_MODULE|" {} + || return
+    [ -e "$1/tests/support/artifacts.rs" ] || adapt_to_build_folder "$1/tests" || return
     # These suites have one C program each, which is not worth a build of the whole suite.
     for suite in cluster sentinel; do
         echo "#[path = \"../$suite/c.rs\"] mod c_$suite;" >>"$1/tests/programs/main.rs"

@@ -65,7 +65,7 @@ before_and_now() {
     local dir=$PACKING/before-$1 build=$PACKING/cargo-before
     if [ ! -e "$dir/libportalock.so" ]; then
         # The versions share their compiled dependencies. Cargo would also take one version's library for another's.
-        sources_at "$1" "$dir" && rm -rf "$build"/debug/.fingerprint/portalock-* &&
+        sources_at "$1" "$dir" && rm -rf "$build/debug/build/portalock" &&
             (cd "$dir" && CARGO_TARGET_DIR=$build CARGO_INCREMENTAL=0 cargo build --locked --lib) &&
             cp "$build/debug/libportalock.so" "$dir" || return
     fi

@@ -75,7 +75,7 @@ need_rust() {
     # The folder of rustup, which may be missing in PATH.
     [ -x "${CARGO_HOME:-$HOME/.cargo}/bin/cargo" ] && PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin
     if ! command -v cargo >/dev/null; then
-        echo "dev: cargo is missing; please install Rust 1.88 or newer, as https://rustup.rs says" >&2
+        echo "dev: cargo is missing; please install Rust 1.100 or newer, as https://rustup.rs says" >&2
         return 1
     fi
     # Linking needs the C library's headers and start files. The package gcc only recommends them.

@@ -13,7 +13,7 @@ jobs:
   crates:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v7
       - run: ./dev advisories

@@ -14,22 +14,17 @@ jobs:
     timeout-minutes: 90
     # ./dev installs Debian's packages, and the tests make network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
         with:
           fetch-depth: 0
+      - uses: actions/setup-node@v7 # for the bench
+        with:
+          node-version: 26
       - run: .ci/setup
       - run: .ci/run
-
-  oldest-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 20
-    container: rust:1.88-bookworm
-    steps:
-      - uses: actions/checkout@v7
-      - run: cargo build --locked --features command
 
   macos:
     runs-on: macos-15

@@ -13,7 +13,7 @@ jobs:
     timeout-minutes: 240
     # The packages are built on Debian, and tested in systems that need mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7

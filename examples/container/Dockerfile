@@ -2,7 +2,7 @@
 #
 #   docker build -f examples/container/Dockerfile -t service .
 
-FROM docker.io/library/rust:1.95-bookworm AS library
+FROM docker.io/library/rust:1.100-bookworm AS library
 RUN apt-get update && apt-get install -y --no-install-recommends cmake
 COPY . /src
 WORKDIR /src

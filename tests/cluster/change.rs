@@ -168,8 +168,8 @@ fn a_master_without_a_majority_ends_its_locks() {
     let unchecked = unchecked_lock(&client(&cluster.url()), &cluster.name_at(0, "unchecked"));
     unchecked.acquire(wait(LONG)).unwrap();
 
-    for at in 1..6 {
-        cluster.nodes[at].stop();
+    for node in &cluster.nodes[1..6] {
+        node.stop();
     }
     let node = &cluster.nodes[0];
     assert!(
@@ -192,8 +192,8 @@ fn a_master_without_a_majority_ends_its_locks() {
     // Meanwhile this master grants no lock.
     let error = holder.acquire(wait(Duration::from_secs(1))).unwrap_err();
     assert!(error.is_retryable(), "{error}");
-    for at in 1..6 {
-        cluster.nodes[at].cont();
+    for node in &cluster.nodes[1..6] {
+        node.cont();
     }
     holder.acquire(wait(LONG)).unwrap();
     assert!(holder.is_held());

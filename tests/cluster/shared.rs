@@ -238,8 +238,8 @@ fn a_master_without_a_majority_ends_all_its_locks() {
     let client = sharing_client(&cluster.url());
     let locks = held_at(&cluster, &client, 0, &checked_every(Duration::from_millis(500)));
     let losses: Vec<_> = locks.iter().map(watch).collect();
-    for at in 1..6 {
-        cluster.nodes[at].stop();
+    for node in &cluster.nodes[1..6] {
+        node.stop();
     }
     assert!(
         wait_until(LONG, || !is_up(&cluster.nodes[0])),
@@ -249,8 +249,8 @@ fn a_master_without_a_majority_ends_all_its_locks() {
         let (_, loss) = losses.recv_timeout(LONG).expect("no loss was reported");
         assert_eq!(loss.reason, LossReason::Demoted, "{loss:?}");
     }
-    for at in 1..6 {
-        cluster.nodes[at].cont();
+    for node in &cluster.nodes[1..6] {
+        node.cont();
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use portalock::{Client, ClientOptions, LockOptions, Wait};
 
+use crate::support::artifacts;
 use crate::support::network::Network;
 use crate::support::program::{Program, await_line, remove_test_variables, root};
 use crate::support::proxy::BOTH_WAYS;
@@ -33,8 +34,7 @@ impl Example {
     /// request.
     fn rust(name: &str) -> Self {
         static BUILT: Once = Once::new();
-        let test = std::env::current_exe().unwrap();
-        let profile = test.ancestors().nth(2).unwrap();
+        let profile = artifacts::profile();
         BUILT.call_once(|| {
             let mut cargo = Command::new(env!("CARGO"));
             cargo.args(["build", "--quiet", "--locked", "--offline", "--examples"]);

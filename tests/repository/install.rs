@@ -12,10 +12,10 @@ mod static_symbols;
 
 use std::ffi::OsStr;
 use std::fs::File;
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::support::artifacts;
 use crate::support::program::{Program, remove_test_variables, root};
 use crate::support::{Server, die_with_parent, go};
 
@@ -84,11 +84,9 @@ fn setting(name: &str, value: &Path) -> String {
 /// brings there what cargo has compiled for this test.
 fn lock_folders() -> File {
     let file = File::create(work().join("taken")).unwrap();
-    // SAFETY: a plain system call on a descriptor that is open.
-    assert_eq!(unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX) }, 0);
-    let compiled = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
+    file.lock().unwrap();
     let link = root().join("dev.d/link-dependencies");
-    run(Command::new(link).args([compiled, work().join("cargo/debug")]));
+    run(Command::new(link).args([artifacts::profile(), work().join("cargo/debug")]));
     file
 }
 

@@ -8,15 +8,15 @@ use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
-use super::die_with_parent;
 use super::program::{library, root};
+use super::{artifacts, die_with_parent};
 
 /// Returns the folder for the files of the `go` command. It stays from one run to the next, because
 /// its cache saves minutes.
 pub fn home() -> &'static Path {
     static HOME: OnceLock<PathBuf> = OnceLock::new();
     HOME.get_or_init(|| {
-        let home = library().ancestors().nth(2).unwrap().join("go");
+        let home = artifacts::profile().join("go");
         std::fs::create_dir_all(home.join("lib")).unwrap();
         furnish(&home);
         home

@@ -1,6 +1,7 @@
 //! Helpers for tests with a real server: the server, and other processes.
 #![allow(dead_code)]
 
+pub mod artifacts;
 #[cfg(feature = "command")]
 pub mod assets;
 pub mod cluster;

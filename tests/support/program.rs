@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tempfile::{NamedTempFile, TempDir};
 
-use super::{Server, die_with_parent};
+use super::{Server, artifacts, die_with_parent};
 
 pub fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -18,10 +18,7 @@ pub fn root() -> PathBuf {
 
 /// Returns the shared library that was built together with this test.
 pub fn library() -> PathBuf {
-    let deps = std::env::current_exe().unwrap().parent().unwrap().to_owned();
-    let path = deps.join("libportalock.so");
-    assert!(path.exists(), "{} is missing", path.display());
-    path
+    artifacts::folder_of("portalock").join("libportalock.so")
 }
 
 /// Removes the variables that cargo sets for a test. With them, cargo would compile dependencies

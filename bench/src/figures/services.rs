@@ -46,6 +46,7 @@ struct Load {
 }
 
 /// What one thread locks with.
+#[expect(clippy::large_enum_variant, reason = "each thread has only one")]
 enum Locker<'a> {
     Ours(&'a Client, Option<Lock>),
     Polling(Connection, Duration),

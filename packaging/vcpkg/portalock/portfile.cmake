@@ -3,7 +3,7 @@ get_filename_component(SOURCE_PATH "${CMAKE_CURRENT_LIST_DIR}/../../.." ABSOLUTE
 
 find_program(CARGO cargo HINTS "$ENV{CARGO_HOME}/bin" "$ENV{HOME}/.cargo/bin")
 if(NOT CARGO)
-  message(FATAL_ERROR "portalock: cargo is missing; install Rust 1.88 or newer, as https://rustup.rs says")
+  message(FATAL_ERROR "portalock: cargo is missing; install Rust 1.100 or newer, as https://rustup.rs says")
 endif()
 
 vcpkg_check_features(OUT_FEATURE_OPTIONS options FEATURES tools PORTALOCK_COMMAND)

@@ -26,7 +26,7 @@ pub(super) fn arrival() -> Arrival {
     static LATEST: AtomicU64 = AtomicU64::new(0);
     let now = clock().0;
     let next = |latest| now.max(latest + 1);
-    let latest = LATEST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(next(it)));
+    let latest = LATEST.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(next(it)));
     Arrival(latest.map_or(now, next))
 }
 

@@ -1,6 +1,5 @@
 //! Replaces TLS in a build without it. These types have no values.
 
-use std::convert::Infallible;
 use std::io::{self, Read, Write};
 
 use super::validity::Validity;
@@ -9,7 +8,7 @@ use crate::base::options::TlsOptions;
 
 /// The TLS configuration of a client. It cannot exist in this build.
 #[derive(Clone, Debug)]
-pub(crate) struct Tls(Infallible);
+pub(crate) struct Tls(!);
 
 impl Tls {
     pub(crate) fn load(_options: &TlsOptions) -> Result<Self> {
@@ -18,43 +17,43 @@ impl Tls {
     }
 
     pub(crate) fn has_files(&self) -> bool {
-        match self.0 {}
+        self.0
     }
 
     pub(crate) fn reload(&self) -> Result<()> {
-        match self.0 {}
+        self.0
     }
 
     pub(crate) fn own_validity(&self) -> Option<Validity> {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn begin(&self, _host: &str) -> io::Result<TlsSession> {
-        match self.0 {}
+        self.0
     }
 }
 
-pub(super) struct TlsSession(Infallible);
+pub(super) struct TlsSession(!);
 
 impl TlsSession {
     pub(super) fn steps(&self) -> u32 {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn is_handshaking(&self) -> bool {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn validity(&self) -> Option<Validity> {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn wants_write(&self) -> bool {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn shake_hands(&mut self, _socket: &mut (impl Read + Write)) -> io::Result<()> {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn send(
@@ -62,7 +61,7 @@ impl TlsSession {
         _socket: &mut (impl Read + Write),
         _bytes: &[u8],
     ) -> io::Result<usize> {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn receive(
@@ -70,15 +69,15 @@ impl TlsSession {
         _socket: &mut (impl Read + Write),
         _buffer: &mut [u8],
     ) -> io::Result<usize> {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn push(&mut self, _socket: &mut (impl Read + Write)) -> io::Result<bool> {
-        match self.0 {}
+        self.0
     }
 
     pub(super) fn farewell(&mut self, _socket: &mut (impl Read + Write)) {
-        match self.0 {}
+        self.0
     }
 }
 

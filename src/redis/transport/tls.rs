@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::ring;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -88,12 +88,19 @@ struct Loaded {
     own_end: Option<Duration>,
 }
 
+/// rustls deprecates ring because it has no post-quantum key exchange. Another provider would
+/// change the handshake that servers and proxies see, and what a build needs on each target.
+#[expect(deprecated)]
+fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
 impl Loaded {
     fn read(options: &TlsOptions) -> Result<Self> {
         // Note the state of the files before reading them. Otherwise a change during the reading
         // would never be noticed.
         let files = TlsFiles::of(options);
-        let provider = Arc::new(ring::default_provider());
+        let provider = crypto_provider();
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::new(Status::Internal, format!("no TLS: {error}")))?;
@@ -171,7 +178,7 @@ fn end_of(certificate: &CertificateDer<'static>) -> Option<Duration> {
     const LATE: Duration = Duration::from_secs(253_402_300_799); // The last second of the year 9999.
     let mut roots = RootCertStore::empty();
     roots.add(certificate.clone()).ok()?;
-    let provider = Arc::new(ring::default_provider());
+    let provider = crypto_provider();
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
     let (verifier, nobody) = (verifier.build().ok()?, server_name("nobody.invalid").ok()?);
     let late = UnixTime::since_unix_epoch(LATE);

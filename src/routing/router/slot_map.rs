@@ -44,6 +44,7 @@ impl SlotMap {
     }
 
     /// The slots that have the same master as this one.
+    #[expect(clippy::single_range_in_vec_init, reason = "the elements are ranges")]
     pub(in crate::routing) fn slots_beside(&self, slot: u16) -> Vec<RangeInclusive<u16>> {
         match self.range_of(slot) {
             Some(own) => {

@@ -14,7 +14,7 @@ use super::run::{at, run, run_program};
 use crate::support::go::{command as go, home};
 use crate::support::process::{LONG, Running};
 use crate::support::program::{Program, library, root};
-use crate::support::{Server, die_with_parent, wait_until};
+use crate::support::{Server, artifacts, die_with_parent, wait_until};
 
 /// Panics if no page shows a program in this language. Otherwise the test would check nothing.
 fn blocks_with_a_program(language: &str, main: &str) -> Vec<Block> {
@@ -253,24 +253,11 @@ fn rust_source(server: &Server, block: &Block) -> String {
     fill(include_str!("frames/rust.in"), server, &text)
 }
 
-/// The latest build of one of portalock's dependencies.
-fn dependency(name: &str) -> PathBuf {
-    let prefix = format!("lib{name}-");
-    let files = std::fs::read_dir(library().parent().unwrap()).unwrap().flatten();
-    let builds = files.filter(|file| {
-        let file = file.file_name().into_string().unwrap();
-        file.starts_with(&prefix) && file.ends_with(".rlib")
-    });
-    let mut builds: Vec<_> = builds.map(|file| file.path()).collect();
-    // Cargo may have built the crate with several sets of features. portalock's metadata has the
-    // hash of the build that it links, and that build is preferred.
-    let portalock = std::fs::read(library().with_extension("rlib")).unwrap();
-    builds.sort_by_cached_key(|path| {
-        let hash = &path.file_stem().unwrap().as_encoded_bytes()[prefix.len()..];
-        let is_linked = memchr::memmem::find(&portalock, hash).is_some();
-        (is_linked, path.metadata().unwrap().modified().unwrap())
-    });
-    builds.pop().unwrap_or_else(|| panic!("{name} has not been built"))
+/// Returns the build of a dependency that portalock was linked with.
+fn dependency(package: &str) -> PathBuf {
+    let files = std::fs::read_dir(artifacts::folder_of(package)).unwrap();
+    let is_library = |path: &PathBuf| path.extension().is_some_and(|end| end == "rlib");
+    files.map(|file| file.unwrap().path()).find(is_library).unwrap()
 }
 
 fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
@@ -280,12 +267,15 @@ fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
     // Many projects have this edition, in which temporaries outlive the variables of their block.
     command.args(["--edition", "2021", "--extern"]);
     command.arg(format!("portalock={}", library().with_extension("rlib").display()));
-    for name in ["log", "signal_hook"] {
+    for package in ["log", "signal-hook"] {
+        let name = package.replace('-', "_");
         if text.contains(&format!("{name}::")) {
-            command.arg("--extern").arg(format!("{name}={}", dependency(name).display()));
+            command.arg("--extern").arg(format!("{name}={}", dependency(package).display()));
         }
     }
-    command.arg("-L").arg(format!("dependency={}", library().parent().unwrap().display()));
+    for folder in artifacts::all_folders() {
+        command.arg("-L").arg(format!("dependency={}", folder.display()));
+    }
     run(position, command.arg(source).arg("-o").arg(&program));
     program
 }

@@ -141,6 +141,7 @@ struct Closes {
     other: Lock,
 }
 
+#[expect(clippy::manual_noop_waker, reason = "the test needs the destructor")]
 impl Wake for Closes {
     fn wake(self: Arc<Self>) {}
 }

@@ -71,7 +71,7 @@ fn waiters_of_each_kind_outlast_handshakes_that_a_proxy_refuses() {
         let mut is_first = true;
         let network = Proxy::editing(secure.port(), move |piece| {
             let take =
-                || left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1));
+                || left.try_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1));
             if piece.is_reply() && std::mem::take(&mut is_first) && take().is_ok() {
                 piece.bytes = INTERNAL_ERROR.into();
             }
