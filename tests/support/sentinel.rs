@@ -99,6 +99,10 @@ impl Sentinel {
         format!("{host}:{port}")
     }
 
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("sentinel.log")).unwrap()
+    }
+
     fn pid(&self) -> i32 {
         self.child.as_ref().map_or(0, |child| child.id() as i32)
     }

@@ -7,7 +7,7 @@ use super::LONG;
 use crate::support::cluster::Cluster;
 use crate::support::dice::Dice;
 use crate::support::reconnect::lag::stop_replication;
-use crate::support::sentinel::{Estate, MASTER};
+use crate::support::sentinel::{Estate, MASTER, Sentinel};
 use crate::support::{Server, wait_until};
 use crate::worker::NAME;
 
@@ -88,7 +88,10 @@ impl Servers for Estate {
             let begins = || self.sentinels[2].ask::<()>(&["SENTINEL", "FAILOVER", MASTER]).is_ok();
             assert!(wait_until(LONG, begins), "the sentinel begins no failover");
         }
-        await_promotion(&self.servers[new]);
+        // Only the logs tell why the sentinels have failed, and they are deleted with the estate.
+        let logs = || Vec::from_iter(self.sentinels.iter().map(Sentinel::log)).join("\n");
+        let is_promoted = await_promotion(&self.servers[new]);
+        assert!(is_promoted, "the replica is not promoted ({}):\n{}", fault.words(), logs());
         self.await_master(&self.servers[new]);
         revive(&mut self.servers[old], fault);
     }
@@ -132,7 +135,7 @@ impl Servers for Cluster {
             };
             assert!((0..15).any(begins), "the replica does not take over");
         }
-        await_promotion(&self.nodes[new]);
+        assert!(await_promotion(&self.nodes[new]), "the replica is not promoted");
         self.await_master(new, &Vec::from_iter((0..6).filter(|at| *at != old)));
         revive(&mut self.nodes[old], fault);
     }
@@ -157,8 +160,8 @@ fn is_master(server: &Server) -> bool {
     replication(server).contains("role:master")
 }
 
-fn await_promotion(replica: &Server) {
-    assert!(wait_until(LONG, || is_master(replica)), "the replica is not promoted");
+fn await_promotion(replica: &Server) -> bool {
+    wait_until(LONG, || is_master(replica))
 }
 
 fn master_first(servers: &[Server], [one, other]: [usize; 2]) -> [usize; 2] {
