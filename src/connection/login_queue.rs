@@ -259,8 +259,15 @@ impl<W: Clone, C> LoginQueue<W, C> {
             }
             // All requests should soon learn of a server that is down.
             LoginOutcome::Failed | LoginOutcome::TimedOut => self.replace(login, 2),
-            LoginOutcome::Refused if is_quick => self.replace(login, 2),
-            LoginOutcome::Refused | LoginOutcome::Unused => self.replace(login, 1),
+            LoginOutcome::Refused => {
+                // A spell from before an outage would let the first late login after it raise the
+                // expected time, and admit as many logins as there have been retries.
+                self.times.end_slow_spell();
+                // Admissions that a busy client has not fetched would all meet the restarted server.
+                let keeps_up = is_quick && self.answers.len() < MANY_LOGINS;
+                self.replace(login, if keeps_up { 2 } else { 1 })
+            }
+            LoginOutcome::Unused => self.replace(login, 1),
             // Each replacement could end in the same way, and add to the server's backlog for ever.
             LoginOutcome::Abandoned => 0,
         };

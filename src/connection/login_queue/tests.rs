@@ -352,6 +352,29 @@ fn only_quick_failures_double_the_logins() {
 }
 
 #[test]
+fn refusals_stop_doubling_the_logins_while_many_admissions_are_not_fetched() {
+    let (mut scene, late) = Scene::clogged(100);
+    let next = scene.end(&late, LoginOutcome::Refused);
+    assert_eq!(next.len(), 8);
+    // The first four are replaced by two each, and the others by one.
+    assert_eq!(scene.end(&next, LoginOutcome::Refused).len(), 12);
+}
+
+#[test]
+fn a_slow_spell_does_not_outlast_an_outage() {
+    for (outcome, rises) in [(LoginOutcome::Unused, true), (LoginOutcome::Refused, false)] {
+        let (mut scene, late) = Scene::clogged(100);
+        scene.rivals = 0;
+        let before = scene.finish_after(ms(100), &late[..1]);
+        let after = scene.end(&before, outcome);
+        scene.arrive(1_000);
+        let admitted = scene.finish_after(ms(100), &after).len();
+        let has_risen = scene.queue.times.expected() > FAST;
+        assert_eq!([has_risen, admitted > 100], [rises; 2], "{outcome:?}");
+    }
+}
+
+#[test]
 fn a_probe_follows_at_once_when_a_stalled_server_breaks_off_the_latest_login() {
     let (mut scene, late) = Scene::clogged(100);
     scene.now += ms(150);
