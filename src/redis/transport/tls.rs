@@ -92,7 +92,10 @@ struct Loaded {
 /// change the handshake that servers and proxies see, and what a build needs on each target.
 #[expect(deprecated)]
 fn crypto_provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    // rustls would prefer P-384, which makes a handshake several times as costly for both sides.
+    let kx_groups =
+        vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
 }
 
 impl Loaded {
@@ -328,4 +331,15 @@ impl TlsSession {
 
 fn failure(error: rustls::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_cheapest_key_exchange_is_offered_first() {
+        use rustls::NamedGroup::{X25519, secp256r1, secp384r1};
+        let provider = super::crypto_provider();
+        let groups: Vec<_> = provider.kx_groups.iter().map(|group| group.name()).collect();
+        assert_eq!(groups, [X25519, secp256r1, secp384r1]);
+    }
 }
