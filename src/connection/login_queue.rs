@@ -257,9 +257,9 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 self.note_overdue(login);
                 usize::from(login == self.latest)
             }
-            // All requests should soon learn of a server that is down.
-            LoginOutcome::Failed | LoginOutcome::TimedOut => self.replace(login, 2),
-            LoginOutcome::Refused => {
+            // All requests should soon learn of a server that is down. A proxy in front of it
+            // accepts their connections, and then breaks them off.
+            LoginOutcome::Refused | LoginOutcome::Failed | LoginOutcome::TimedOut => {
                 // A spell from before an outage would let the first late login after it raise the
                 // expected time, and admit as many logins as there have been retries.
                 self.times.end_slow_spell();

@@ -352,17 +352,20 @@ fn only_quick_failures_double_the_logins() {
 }
 
 #[test]
-fn refusals_stop_doubling_the_logins_while_many_admissions_are_not_fetched() {
-    let (mut scene, late) = Scene::clogged(100);
-    let next = scene.end(&late, LoginOutcome::Refused);
-    assert_eq!(next.len(), 8);
-    // The first four are replaced by two each, and the others by one.
-    assert_eq!(scene.end(&next, LoginOutcome::Refused).len(), 12);
+fn failures_stop_doubling_the_logins_while_many_admissions_are_not_fetched() {
+    for outcome in [LoginOutcome::Refused, LoginOutcome::Failed] {
+        let (mut scene, late) = Scene::clogged(100);
+        let next = scene.end(&late, LoginOutcome::Refused);
+        assert_eq!(next.len(), 8);
+        // The first four are replaced by two each, and the others by one.
+        assert_eq!(scene.end(&next, outcome).len(), 12, "{outcome:?}");
+    }
 }
 
 #[test]
 fn a_slow_spell_does_not_outlast_an_outage() {
-    for (outcome, rises) in [(LoginOutcome::Unused, true), (LoginOutcome::Refused, false)] {
+    use LoginOutcome::{Failed, Refused, Unused};
+    for (outcome, rises) in [(Unused, true), (Refused, false), (Failed, false)] {
         let (mut scene, late) = Scene::clogged(100);
         scene.rivals = 0;
         let before = scene.finish_after(ms(100), &late[..1]);
