@@ -94,6 +94,8 @@ pub struct LoginQueue<W, C> {
     /// The id of the connection that has logged in last.
     latest_id: Option<u64>,
     answered_logins: u64,
+    /// How many logins have been replaced after a failure since the latest answer.
+    failures_in_a_row: usize,
     /// How long the latest login has taken to be answered or to time out.
     latest_time: Duration,
     /// Set if the latest answer has shown that the server can take more logins. That is outdated once
@@ -127,6 +129,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             is_latest_over: false,
             latest_id: None,
             answered_logins: 0,
+            failures_in_a_row: 0,
             latest_time: Duration::ZERO,
             has_room_until: None,
             waiting: QueueOrder::new(),
@@ -253,7 +256,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             }
             // A stalled server may have been restarted, which a probe shows at once. But a proxy
             // may also have given up on an overloaded one, so the other logins are not replaced.
-            LoginOutcome::Failed if is_overdue => {
+            LoginOutcome::Failed if is_overdue && !self.has_kept_up_since(login) => {
                 self.note_overdue(login);
                 usize::from(login == self.latest)
             }
@@ -261,8 +264,12 @@ impl<W: Clone, C> LoginQueue<W, C> {
             // accepts their connections, and then breaks them off.
             LoginOutcome::Refused | LoginOutcome::Failed | LoginOutcome::TimedOut => {
                 // A spell from before an outage would let the first late login after it raise the
-                // expected time, and admit as many logins as there have been retries.
-                self.times.end_slow_spell();
+                // expected time, and admit as many logins as there have been retries. Occasional
+                // failures are no outage, and would keep every spell from lasting.
+                self.failures_in_a_row += 1;
+                if self.failures_in_a_row >= MANY_LOGINS {
+                    self.times.end_slow_spell();
+                }
                 // Admissions that a busy client has not fetched would all meet the restarted server.
                 let keeps_up = is_quick && self.answers.len() < MANY_LOGINS;
                 self.replace(login, if keeps_up { 2 } else { 1 })
@@ -293,6 +300,13 @@ impl<W: Clone, C> LoginQueue<W, C> {
     fn replace(&mut self, login: Admission, count: usize) -> usize {
         self.logins.remove(&login);
         count
+    }
+
+    /// Whether the latest answer came after this login began, and was too quick for an overloaded
+    /// server. Being in time is not enough, because a raised time can hide an overload.
+    fn has_kept_up_since(&self, login: Admission) -> bool {
+        let is_quick = self.latest_time < self.times.limit().min(TOLERABLE_DELAY);
+        login.after_answers < self.answered_logins && is_quick
     }
 
     /// If no login has been answered since this one began, the server may be so far behind that no
@@ -326,6 +340,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
         (self.latest_id, self.latest_time) = (id, took);
         let own_ahead = self.answered_logins - login.after_answers;
         self.answered_logins += 1;
+        self.failures_in_a_row = 0;
         let is_outlier = self.times.note_order(login.at, took);
         let flow = self.flow.since(login.flow);
         let has_quick_grant = self.grant_timer.was_quick_during(login.at, took);

@@ -364,16 +364,49 @@ fn failures_stop_doubling_the_logins_while_many_admissions_are_not_fetched() {
 
 #[test]
 fn a_slow_spell_does_not_outlast_an_outage() {
-    use LoginOutcome::{Failed, Refused, Unused};
-    for (outcome, rises) in [(Unused, true), (Refused, false), (Failed, false)] {
+    use LoginOutcome::{Failed, Refused};
+    for (outcome, failures) in [(Refused, 7), (Refused, 8), (Failed, 7), (Failed, 8)] {
         let (mut scene, late) = Scene::clogged(100);
         scene.rivals = 0;
-        let before = scene.finish_after(ms(100), &late[..1]);
-        let after = scene.end(&before, outcome);
+        let mut logins = scene.finish_after(ms(100), &late[..1]);
+        for _ in 0..failures {
+            logins = scene.end(&logins[..1], outcome);
+        }
         scene.arrive(1_000);
-        let admitted = scene.finish_after(ms(100), &after).len();
+        let admitted = scene.finish_after(ms(100), &logins[..1]).len();
         let has_risen = scene.queue.times.expected() > FAST;
-        assert_eq!([has_risen, admitted > 100], [rises; 2], "{outcome:?}");
+        let rises = failures < MANY_LOGINS;
+        assert_eq!([has_risen, admitted > 100], [rises; 2], "{failures} times {outcome:?}");
+    }
+}
+
+/// A load balancer has one dead server among four, and the others are slow to authenticate.
+#[test]
+fn occasional_failures_do_not_keep_a_client_from_adapting_to_slow_logins() {
+    for outcome in [LoginOutcome::Refused, LoginOutcome::Failed] {
+        let (mut scene, late) = Scene::clogged(100);
+        scene.finish_after(ms(300), &late);
+        for _ in 0..10 {
+            scene.arrive(10);
+            let Some(probe) = scene.probe_after(PROBE_INTERVAL).pop() else { break };
+            let replacements = scene.end(&[probe], outcome);
+            scene.arrive(10);
+            scene.finish_after(ms(300), &replacements);
+            if scene.queue.times.expected() > FAST {
+                break;
+            }
+        }
+        assert_eq!(scene.queue.times.expected(), ms(300), "{outcome:?}");
+    }
+}
+
+#[test]
+fn a_login_that_breaks_off_late_is_replaced_only_if_others_succeed_in_time() {
+    for (took, admitted) in [(FAST, 7), (ms(300), 0)] {
+        let (mut scene, late) = Scene::clogged(100);
+        let probe = scene.probe_after(TOLERABLE_DELAY);
+        scene.finish_after(took, &probe);
+        assert_eq!(scene.end(&late[..7], LoginOutcome::Failed).len(), admitted, "{took:?}");
     }
 }
 
