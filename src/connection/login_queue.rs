@@ -94,7 +94,7 @@ pub struct LoginQueue<W, C> {
     /// The id of the connection that has logged in last.
     latest_id: Option<u64>,
     answered_logins: u64,
-    /// How many logins have been replaced after a failure since the latest answer.
+    /// How many logins have been refused or broken off since the latest answer.
     failures_in_a_row: usize,
     /// How long the latest login has taken to be answered or to time out.
     latest_time: Duration,
@@ -254,23 +254,23 @@ impl<W: Clone, C> LoginQueue<W, C> {
                 self.latest_time = now - login.at;
                 0
             }
-            // A stalled server may have been restarted, which a probe shows at once. But a proxy
-            // may also have given up on an overloaded one, so the other logins are not replaced.
-            LoginOutcome::Failed if is_overdue && !self.has_kept_up_since(login) => {
-                self.note_overdue(login);
+            // A stalled server may have been restarted, which a probe shows at once. The other logins
+            // are not replaced, or they could keep a server too busy to answer any before its proxy
+            // gives up.
+            LoginOutcome::Failed if self.may_have_met_overload(login, now) => {
+                if self.count_failure() {
+                    self.note_overdue(login);
+                }
                 usize::from(login == self.latest)
             }
-            // All requests should soon learn of a server that is down. A proxy in front of it
-            // accepts their connections, and then breaks them off.
             LoginOutcome::Refused | LoginOutcome::Failed | LoginOutcome::TimedOut => {
                 // A spell from before an outage would let the first late login after it raise the
-                // expected time, and admit as many logins as there have been retries. Occasional
-                // failures are no outage, and would keep every spell from lasting.
-                self.failures_in_a_row += 1;
-                if self.failures_in_a_row >= MANY_LOGINS {
+                // expected time, and admit as many logins as there have been retries.
+                if self.count_failure() {
                     self.times.end_slow_spell();
                 }
-                // Admissions that a busy client has not fetched would all meet the restarted server.
+                // All requests should soon learn of a server that is down. But admissions that a
+                // busy client has not fetched would all meet the restarted server.
                 let keeps_up = is_quick && self.answers.len() < MANY_LOGINS;
                 self.replace(login, if keeps_up { 2 } else { 1 })
             }
@@ -302,11 +302,20 @@ impl<W: Clone, C> LoginQueue<W, C> {
         count
     }
 
-    /// Whether the latest answer came after this login began, and was too quick for an overloaded
-    /// server. Being in time is not enough, because a raised time can hide an overload.
-    fn has_kept_up_since(&self, login: Admission) -> bool {
-        let is_quick = self.latest_time < self.times.limit().min(TOLERABLE_DELAY);
-        login.after_answers < self.answered_logins && is_quick
+    /// Counts a login that was refused or broken off, and returns whether there is an outage.
+    /// Occasional failures are none, and must not keep every slow spell from lasting.
+    fn count_failure(&mut self) -> bool {
+        self.failures_in_a_row += 1;
+        self.failures_in_a_row >= MANY_LOGINS
+    }
+
+    /// Whether a proxy may have broken off this login because its server is overloaded. That takes
+    /// some time, in which no other login is answered quickly. Being in time is not enough for such
+    /// an answer, because a raised time can hide an overload.
+    fn may_have_met_overload(&self, login: Admission, now: Instant) -> bool {
+        let has_quick_answer = login.after_answers < self.answered_logins
+            && self.latest_time < self.times.limit().min(TOLERABLE_DELAY);
+        now - login.at >= TOLERABLE_DELAY && !has_quick_answer
     }
 
     /// If no login has been answered since this one began, the server may be so far behind that no

@@ -383,12 +383,14 @@ fn a_slow_spell_does_not_outlast_an_outage() {
 /// A load balancer has one dead server among four, and the others are slow to authenticate.
 #[test]
 fn occasional_failures_do_not_keep_a_client_from_adapting_to_slow_logins() {
-    for outcome in [LoginOutcome::Refused, LoginOutcome::Failed] {
+    use LoginOutcome::{Failed, Refused};
+    for (outcome, delay) in [(Refused, 0), (Failed, 0), (Failed, 40), (Failed, 1_000)] {
         let (mut scene, late) = Scene::clogged(100);
         scene.finish_after(ms(300), &late);
         for _ in 0..10 {
             scene.arrive(10);
             let Some(probe) = scene.probe_after(PROBE_INTERVAL).pop() else { break };
+            scene.now += ms(delay);
             let replacements = scene.end(&[probe], outcome);
             scene.arrive(10);
             scene.finish_after(ms(300), &replacements);
@@ -396,24 +398,30 @@ fn occasional_failures_do_not_keep_a_client_from_adapting_to_slow_logins() {
                 break;
             }
         }
-        assert_eq!(scene.queue.times.expected(), ms(300), "{outcome:?}");
+        assert_eq!(scene.queue.times.expected(), ms(300), "{outcome:?} after {delay} ms");
     }
 }
 
 #[test]
-fn a_login_that_breaks_off_late_is_replaced_only_if_others_succeed_in_time() {
-    for (took, admitted) in [(FAST, 7), (ms(300), 0)] {
+fn a_login_that_breaks_off_is_replaced_unless_it_may_have_met_an_overload() {
+    for (took, answer, admitted) in
+        [(199, None, 7), (200, None, 0), (600, Some(FAST), 7), (600, Some(ms(300)), 0)]
+    {
         let (mut scene, late) = Scene::clogged(100);
-        let probe = scene.probe_after(TOLERABLE_DELAY);
-        scene.finish_after(took, &probe);
-        assert_eq!(scene.end(&late[..7], LoginOutcome::Failed).len(), admitted, "{took:?}");
+        if let Some(answer) = answer {
+            let probe = scene.probe_after(TOLERABLE_DELAY);
+            scene.finish_after(answer, &probe);
+        }
+        scene.now = late[0].at + ms(took);
+        let next = scene.end(&late[..7], LoginOutcome::Failed);
+        assert_eq!(next.len(), admitted, "{took} ms, {answer:?}");
     }
 }
 
 #[test]
 fn a_probe_follows_at_once_when_a_stalled_server_breaks_off_the_latest_login() {
     let (mut scene, late) = Scene::clogged(100);
-    scene.now += ms(150);
+    scene.now = late[0].at + TOLERABLE_DELAY;
     assert_eq!(scene.end(&late[..7], LoginOutcome::Failed), []);
     assert_eq!(scene.end(&late[7..], LoginOutcome::Failed).len(), 1);
     assert_eq!(scene.probe_after(TOLERABLE_DELAY).len(), 1, "the probes have not slowed down");
@@ -643,33 +651,40 @@ fn a_spell_goes_on_from_burst_to_burst_unless_releases_or_logins_have_kept_up() 
 }
 
 #[test]
-fn a_login_that_fails_late_admits_nobody_and_drops_the_raised_time_unless_others_are_answered() {
-    for outcome in [LoginOutcome::TimedOut, LoginOutcome::Failed] {
-        for (took, answered, admitted, stays) in
-            [(300, 0, 2, true), (550, 0, 0, false), (550, 1, 0, true)]
-        {
-            let (mut scene, next) = Scene::raised();
-            if answered > 0 {
-                scene.finish_after(ms(300), &next[..answered]);
-            }
-            scene.now = next[1].at + ms(took);
-            assert_eq!(scene.end(&next[1..2], outcome).len(), admitted, "{outcome:?}");
-            assert_eq!(scene.expects_slow_logins(), stays, "{outcome:?}");
+fn a_login_that_times_out_late_admits_nobody_and_drops_the_raised_time_unless_others_are_answered()
+{
+    for (took, answered, admitted, stays) in
+        [(300, 0, 2, true), (550, 0, 0, false), (550, 1, 0, true)]
+    {
+        let (mut scene, next) = Scene::raised();
+        if answered > 0 {
+            scene.finish_after(ms(300), &next[..answered]);
         }
+        scene.now = next[1].at + ms(took);
+        assert_eq!(scene.end(&next[1..2], LoginOutcome::TimedOut).len(), admitted, "{took} ms");
+        assert_eq!(scene.expects_slow_logins(), stays, "{took} ms");
     }
 }
 
 #[test]
-fn a_spell_does_not_include_a_time_in_which_logins_failed_late() {
-    for outcome in [LoginOutcome::TimedOut, LoginOutcome::Failed] {
-        let (mut scene, late) = Scene::clogged(100);
-        let further = scene.finish_after(ms(450), &late[..1]);
-        scene.now += ms(5_000);
-        let mut probe = scene.end(&further, outcome);
-        probe.extend(scene.probe_after(Duration::ZERO));
-        scene.finish_after(ms(450), &probe);
-        assert!(!scene.expects_slow_logins(), "{outcome:?}");
+fn only_many_logins_that_break_off_late_drop_the_raised_time() {
+    for (took, failures, stays) in [(199, 8, true), (200, 7, true), (200, 8, false)] {
+        let (mut scene, next) = Scene::raised();
+        scene.now = next[0].at + ms(took);
+        scene.end(&next[..failures], LoginOutcome::Failed);
+        assert_eq!(scene.expects_slow_logins(), stays, "{failures} after {took} ms");
     }
+}
+
+#[test]
+fn a_spell_does_not_include_a_time_in_which_logins_timed_out() {
+    let (mut scene, late) = Scene::clogged(100);
+    let further = scene.finish_after(ms(450), &late[..1]);
+    scene.now += ms(5_000);
+    let mut probe = scene.end(&further, LoginOutcome::TimedOut);
+    probe.extend(scene.probe_after(Duration::ZERO));
+    scene.finish_after(ms(450), &probe);
+    assert!(!scene.expects_slow_logins());
 }
 
 #[test]
