@@ -257,7 +257,7 @@ impl<W: Clone, C> LoginQueue<W, C> {
             // A stalled server may have been restarted, which a probe shows at once. The other logins
             // are not replaced, or they could keep a server too busy to answer any before its proxy
             // gives up.
-            LoginOutcome::Failed if self.may_have_met_overload(login, now) => {
+            LoginOutcome::Failed if is_overdue && self.may_have_met_overload(login, now) => {
                 if self.count_failure() {
                     self.note_overdue(login);
                 }
@@ -309,9 +309,9 @@ impl<W: Clone, C> LoginQueue<W, C> {
         self.failures_in_a_row >= MANY_LOGINS
     }
 
-    /// Whether a proxy may have broken off this login because its server is overloaded. That takes
-    /// some time, in which no other login is answered quickly. Being in time is not enough for such
-    /// an answer, because a raised time can hide an overload.
+    /// Whether a proxy may have broken off this overdue login because its server is overloaded. That
+    /// takes some time, in which no other login is answered quickly. Being in time is not enough for
+    /// such an answer, because a raised time can hide an overload.
     fn may_have_met_overload(&self, login: Admission, now: Instant) -> bool {
         let has_quick_answer = login.after_answers < self.answered_logins
             && self.latest_time < self.times.limit().min(TOLERABLE_DELAY);

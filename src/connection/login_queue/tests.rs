@@ -418,6 +418,18 @@ fn a_login_that_breaks_off_is_replaced_unless_it_may_have_met_an_overload() {
     }
 }
 
+/// A distant server is full, or is down behind a proxy.
+#[test]
+fn logins_that_are_turned_away_after_their_usual_time_hold_nobody_up() {
+    let mut scene = Scene::warm(ms(250));
+    let logins = scene.arrive(100);
+    scene.now += ms(250);
+    scene.end(&logins, LoginOutcome::Failed);
+    assert_eq!(scene.arrive(1).len(), 1);
+    scene.now += ms(250);
+    assert_eq!(scene.arrive(100).len(), 100);
+}
+
 #[test]
 fn a_probe_follows_at_once_when_a_stalled_server_breaks_off_the_latest_login() {
     let (mut scene, late) = Scene::clogged(100);
@@ -668,7 +680,7 @@ fn a_login_that_times_out_late_admits_nobody_and_drops_the_raised_time_unless_ot
 
 #[test]
 fn only_many_logins_that_break_off_late_drop_the_raised_time() {
-    for (took, failures, stays) in [(199, 8, true), (200, 7, true), (200, 8, false)] {
+    for (took, failures, stays) in [(300, 8, true), (550, 7, true), (550, 8, false)] {
         let (mut scene, next) = Scene::raised();
         scene.now = next[0].at + ms(took);
         scene.end(&next[..failures], LoginOutcome::Failed);
