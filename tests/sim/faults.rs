@@ -40,6 +40,8 @@ pub enum Fault {
     Busy,
     /// The server refuses only `UNSUBSCRIBE`, as it may while a slot moves.
     RefusedLeaves,
+    /// A process is stopped just before its next write, when the timers for that command already run.
+    PauseAtWrite,
 }
 
 /// The failures that any run may draw. Refusals are not among them: they need a session that
@@ -116,6 +118,7 @@ impl World {
             Fault::Block => self.block_any(host, span),
             Fault::Busy => self.refuse(Refused::AllButLogin, span),
             Fault::RefusedLeaves => self.refuse(Refused::Leaves, span),
+            Fault::PauseAtWrite => self.hosts[host].pause_at_write.replace(span).is_none(),
             Fault::Flood => self.flood(),
             Fault::PatternSubscriber => {
                 self.trace(|| "FAULT  another client subscribes with a pattern".to_owned());
@@ -176,6 +179,18 @@ impl World {
         }
         self.hosts[host].well_since = self.hosts[host].well_since.max(until);
         self.judge.trouble(Some(host), self.now, until);
+    }
+
+    /// Stops the process if it is due to stop at its next write. The bytes that it is writing to
+    /// this connection then leave only when it goes on.
+    pub fn may_pause_at_write(&mut self, conn: usize) {
+        let host = self.network[conn].host;
+        let Some(span) = self.hosts[host].pause_at_write.take() else { return };
+        if self.bring(Fault::Pause, host, span) {
+            let arrival = self.now + span + self.latency(host, UP);
+            self.network[conn].block(UP, arrival);
+            self.agenda.put(arrival, Event::Up(conn));
+        }
     }
 
     /// Holds up a `CLIENT KILL`. A failure at a random time would hardly ever hit one.

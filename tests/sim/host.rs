@@ -23,6 +23,8 @@ pub struct Host {
     pub knows_of_garbling: bool,
     /// The events that wait until the paused process goes on.
     pub paused: Option<Vec<Event>>,
+    /// For how long the process will be paused at its next write.
+    pub pause_at_write: Option<Moment>,
     pub paused_since: Moment,
     pub resumed_at: Moment,
     /// The time for which the process has been paused in all.

@@ -15,8 +15,8 @@
 //! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the
 //!   checks.
 //! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`overload`], [`recovery`],
-//!   [`heirs`], [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`]:
-//!   many runs.
+//!   [`heirs`], [`dead_waiters`], [`lists`], [`readers`], [`echoes`], [`operator`], [`sharing`],
+//!   [`stalls`]: many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 //! * [`routing`]: the way to the server, through DNS, sentinels or a cluster.
@@ -64,6 +64,7 @@ mod scripts;
 mod setup;
 mod sharing;
 mod socket;
+mod stalls;
 mod trace;
 mod traffic;
 mod verdicts;

@@ -349,6 +349,7 @@ impl World {
         if !bytes.is_empty() {
             self.trace_bytes(conn, "sends", &bytes);
             self.may_delay_kill(conn, &bytes);
+            self.may_pause_at_write(conn);
             for piece in self.pieces(host, bytes) {
                 self.send_up(conn, Packet::Data(piece));
             }

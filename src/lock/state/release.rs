@@ -9,6 +9,7 @@ use super::returning::Return;
 use super::settings::Settings;
 use crate::connection::session::{Ask, AttemptId, OpResult, Orphan, SessionOp, Stopped};
 use crate::protocol::hold::Storage;
+use crate::protocol::{AwaitedReply, ReplyTimer};
 
 /// How the program ends a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,10 +40,31 @@ pub(super) struct Releasing<C> {
     pub(super) was_suspended: bool,
     /// The return that was under way. It is given up once the release is sent.
     returning: Option<Box<Return<C>>>,
-    /// Until when to wait for the server's confirmation. `None` until the release is sent.
-    until: Option<Instant>,
+    /// How long to wait for the server's confirmation. `None` until the release is sent.
+    limit: Option<ConfirmationLimit>,
     /// Whether the connection still works, and so can go back to the pool.
     is_spare: bool,
+}
+
+enum ConfirmationLimit {
+    /// The program's own limit, which nothing extends.
+    Until(Instant),
+    /// The limit of a plain release. The lock then counts as lost, so a stall of this process must
+    /// not use it up.
+    OfReply(AwaitedReply<Instant>, ReplyTimer<Instant>),
+}
+
+impl ConfirmationLimit {
+    /// Notes that the process is running, and returns until when to wait next.
+    fn poll(&mut self, now: Instant) -> Instant {
+        match self {
+            Self::Until(until) => *until,
+            Self::OfReply(reply, timer) => {
+                timer.poll(*reply, now);
+                timer.next_timer(*reply)
+            }
+        }
+    }
 }
 
 /// A hold that has ended for the program, but keeps others out until a time: for a grace, or for
@@ -94,7 +116,7 @@ impl<C: Clone> Releasing<C> {
             is_confirmed: false,
             was_suspended,
             returning,
-            until: None,
+            limit: None,
             is_spare: false,
         }
     }
@@ -119,20 +141,26 @@ impl<C: Clone> Releasing<C> {
                 returning.give_up(connection.clone(), attempt, &mut outbox.chores);
             }
             self.is_spare = matches!(stopped, Stopped::Held | Stopped::Unproven);
-            self.until = Some(match (self.how, stopped) {
-                (Release::Confirmed(until), Stopped::Unproven) => until,
+            self.limit = Some(match (self.how, stopped) {
+                (Release::Confirmed(until), Stopped::Unproven) => ConfirmationLimit::Until(until),
                 // The connection has ended. Another connection removes the reservation, and its
                 // success confirms the release.
-                (Release::Confirmed(until), Stopped::Ended) if settings.reconnects() => until,
-                (Release::Plain, Stopped::Unproven) => now + settings.release_limit(),
+                (Release::Confirmed(until), Stopped::Ended) if settings.reconnects() => {
+                    ConfirmationLimit::Until(until)
+                }
+                (Release::Plain, Stopped::Unproven) => {
+                    let reply = AwaitedReply { since: now, limit: settings.release_limit() };
+                    ConfirmationLimit::OfReply(reply, ReplyTimer::new())
+                }
                 _ => {
                     self.is_confirmed = true;
-                    now
+                    ConfirmationLimit::Until(now)
                 }
             });
         }
+        let until = self.limit.as_mut().map(|limit| limit.poll(now));
         let end = |outcome| Action::End(outcome, self.is_spare.then(|| connection.clone()));
-        match (self.until, input) {
+        match (until, input) {
             (None, _) => action_for(SessionOp::Release(self.ask(settings))),
             _ if self.is_confirmed => end(Ok(())),
             (Some(until), _) if now < until => Action::Wait(Some(until)),
