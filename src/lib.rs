@@ -69,6 +69,7 @@ pub mod simulation;
 #[doc(hidden)]
 pub use {
     base::backoff::Backoff,
+    base::enclosing_run::is_url_of_enclosing_run,
     base::passing::{retry_at_once, retry_when_ready},
     base::pem_source::may_be_secret,
     base::spelling::check_name_argument,

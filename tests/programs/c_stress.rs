@@ -1,8 +1,11 @@
 //! Proves that locks are kept and losses are told in a process under stress: with a slow resolver,
 //! at a limit of threads, and with signals. The C programs describe their cases.
 
+use std::time::Duration;
+
 use crate::support::Server;
 use crate::support::program::Program;
+use crate::support::proxy::Proxy;
 use crate::support::reconnect::settle;
 
 fn run(source: &str, case: &str) {
@@ -43,6 +46,27 @@ fn a_fork_waits_for_a_lookup_but_not_for_a_silent_name_server() {
 fn a_process_that_was_frozen_past_the_idle_timeout_connects_anew() {
     run("tests/c/thawed.c", "own");
     run("tests/c/thawed.c", "shared");
+}
+
+#[test]
+fn a_stall_before_a_write_is_not_taken_for_a_silent_server() {
+    let program = Program::compile("tests/c/stalled.c", &["-lportalock"]);
+    for (case, query) in [
+        ("try", ""),
+        ("release", ""),
+        ("join", ""),
+        ("heartbeat", ""),
+        ("heartbeat", "?protocol=resp2"),
+    ] {
+        let server = Server::start();
+        let path = Proxy::far(server.port(), Duration::from_millis(50));
+        program.run(&server, &[case, &format!("{}{query}", path.url())]);
+    }
+}
+
+#[test]
+fn only_the_first_client_reads_the_environment() {
+    run("tests/c/environment.c", "");
 }
 
 #[test]

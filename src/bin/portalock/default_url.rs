@@ -3,7 +3,7 @@
 
 use std::sync::OnceLock;
 
-use portalock::{Error, Status};
+use portalock::{Error, Status, is_url_of_enclosing_run};
 
 pub const DEFAULT_URL: &str = "redis://127.0.0.1:6379";
 
@@ -21,8 +21,8 @@ pub fn choose() -> String {
 }
 
 /// Notes for [`explain`] that the URL is from the environment, which an enclosing run may have set.
-pub fn note_inherited() {
-    if std::env::var_os("PORTALOCK_NAME").is_some() {
+pub fn note_inherited(url: &str) {
+    if is_url_of_enclosing_run(url) {
         let _ = ORIGIN.set(Origin::EnclosingRun);
     }
 }

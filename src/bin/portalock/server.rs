@@ -51,7 +51,7 @@ fn written_url(arguments: &Arguments) -> Result<String, Failure> {
             Err(Failure::new(exit::USAGE, why))
         }
         Ok(url) => {
-            default_url::note_inherited();
+            default_url::note_inherited(&url);
             Ok(url)
         }
         Err(std::env::VarError::NotUnicode(_)) => {
