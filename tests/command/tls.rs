@@ -92,6 +92,25 @@ fn a_server_that_shows_a_ca_certificate_from_ssl_cert_file_is_refused_with_advic
 }
 
 #[test]
+fn an_end_entity_certificate_of_the_system_vouches_only_for_itself() {
+    needs!(Tls);
+    let signer = Authority::with_constraint(IsCa::ExplicitNoCa);
+    let authority = Authority::new();
+    let own = authority.certify("127.0.0.1", |_| {});
+    let (listed, other) = (Secure::showing(&authority, &own, "no"), Secure::start(&signer, "no"));
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("bundle.pem");
+    let unparsable = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    let [signer, own] = [signer.ca(), own.0].map(|path| read_to_string(path).unwrap());
+    write(&file, format!("{unparsable}{signer}{own}")).unwrap();
+    for (variable, path) in [("SSL_CERT_FILE", &*file), ("SSL_CERT_DIR", folder.path())] {
+        let ended = run_with_variable(&other, variable, path);
+        assert!(ended.code() == 69 && ended.err.contains("CA:FALSE"), "{variable}: {ended:?}");
+        assert_eq!(run_with_variable(&listed, variable, path).code(), 0, "{variable}");
+    }
+}
+
+#[test]
 fn a_variable_that_leads_to_no_ca_is_named() {
     needs!(Tls);
     let authority = Authority::new();

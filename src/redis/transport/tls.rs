@@ -146,32 +146,40 @@ pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>> {
     })
 }
 
-/// Returns the trusted CAs, and the certificates of the source as they are.
+/// Returns the trusted CAs, and the certificates that a server may show as they are.
 fn roots(ca: Option<&PemSource>) -> Result<(RootCertStore, Vec<CertificateDer<'static>>)> {
-    let mut roots = RootCertStore::empty();
-    let Some(source) = ca else {
-        // Some systems have certificates that cannot be parsed. They are left out.
-        roots.add_parsable_certificates(system_roots::load());
-        if roots.is_empty() {
-            let none = || Error::new(Status::Tls, system_roots::why_none());
-            return Err(descriptors::lacking_now().unwrap_or_else(none));
-        }
-        return Ok((roots, Vec::new()));
+    let found = match ca {
+        None => system_certificates()?,
+        Some(PemSource::File(path)) if path.is_dir() => directory(path)?,
+        Some(source) => authorities(source)?,
     };
-    let found = match source {
-        PemSource::File(path) if path.is_dir() => directory(path)?,
-        _ => authorities(source)?,
-    };
-    for certificate in &found {
-        let anchor = webpki::anchor_from_trusted_cert(certificate)
-            .map_err(|_| unreadable("certificate", source, &"it has an invalid certificate"))?;
-        // webpki would take an end-entity certificate for a CA too, and one server's key could then
-        // vouch for any other host.
-        if !is_end_entity(certificate) {
-            roots.roots.push(anchor.to_owned());
-        }
+    if let Some(source) = ca
+        && !found.iter().all(is_parsable)
+    {
+        return Err(unreadable("certificate", source, &"it has an invalid certificate"));
     }
-    Ok((roots, found))
+    // webpki would take an end-entity certificate for a CA too, and one server's key could then
+    // vouch for any other host. Systems list such certificates too, as Debian's `ssl-cert` does.
+    let (end_entities, signers): (Vec<_>, Vec<_>) =
+        found.iter().cloned().partition(|one| is_end_entity(one));
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(signers);
+    Ok((roots, if ca.is_some() { found } else { end_entities }))
+}
+
+/// The system's certificates. Some systems have a few that cannot be parsed, which are left out.
+fn system_certificates() -> Result<Vec<CertificateDer<'static>>> {
+    let mut found = system_roots::load();
+    found.retain(is_parsable);
+    if found.is_empty() {
+        let none = || Error::new(Status::Tls, system_roots::why_none());
+        return Err(descriptors::lacking_now().unwrap_or_else(none));
+    }
+    Ok(found)
+}
+
+fn is_parsable(certificate: &CertificateDer<'_>) -> bool {
+    webpki::anchor_from_trusted_cert(certificate).is_ok()
 }
 
 /// When a certificate expires. `None` if it never does. To avoid a parser for certificates, this

@@ -1,5 +1,5 @@
-//! Checks a server's certificate: a trusted CA has signed it, or it is itself in `tls_ca_file`,
-//! perhaps as a renewal with the same key.
+//! Checks a server's certificate: a trusted CA has signed it, or it is itself listed as
+//! trusted, perhaps as a renewal with the same key.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -14,7 +14,7 @@ use super::basic_constraints::is_end_entity;
 pub(super) struct Verifier {
     /// The CAs that may vouch for a server.
     roots: RootCertStore,
-    /// The certificates in `tls_ca_file`.
+    /// The certificates in `tls_ca_file`, or else the system's end-entity certificates.
     listed: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
