@@ -30,6 +30,23 @@ fn a_suspicious_name_is_kept_with_one_warning() {
 }
 
 #[test]
+fn a_parameter_that_has_become_part_of_another_gets_one_warning() {
+    let server = Server::start();
+    let run = |query: &str| {
+        let url = format!("{}?{query}", server.url());
+        portalock(&server).args(&["--url", &url, "run", "x", "true"]).run()
+    };
+    for query in ["prefix=a:?db=3", "prefix=a:\\u0026db=3;password=hunter2", "client_name=a;db=3"] {
+        let ended = run(query);
+        assert_eq!((ended.code(), ended.err.lines().count()), (0, 1), "{ended:?}");
+        assert!(ended.err.contains("parameter db") && !ended.err.contains("hunter2"), "{ended:?}");
+    }
+    for query in ["prefix=a:&db=3", "prefix=a:%3Fdb=3", "prefix=a;tenant=3"] {
+        assert_eq!(run(query).err, "", "{query}");
+    }
+}
+
+#[test]
 fn each_subcommand_warns_once_of_the_same_mistake() {
     let server = Server::start();
     for (name, other) in [("a\r", "b\r"), ("./a", "./b")] {

@@ -27,17 +27,8 @@ const CERTIFICATE: &str = "certificate";
 pub(super) fn identity(certificate: &PemSource, key: &PemSource) -> Result<CertifiedKey> {
     let chain = certificates(certificate)?;
     let secret = items::<PrivateKeyDer>("private key", key)?.swap_remove(0);
-    let signer = any_supported_type(&secret).map_err(|_| {
-        let kind = if contains(secret.secret_der(), P521) {
-            "the curve P-521"
-        } else {
-            "its type or size"
-        };
-        let why = format!(
-            "{kind} is not supported; use P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits"
-        );
-        unreadable("private key", key, &why)
-    })?;
+    let signer = any_supported_type(&secret)
+        .map_err(|_| unreadable("private key", key, &flaw_of_key(&secret)))?;
     // Check that the certificate contains the key's public part. The check in rustls cannot parse
     // certificates of version 1, which servers accept.
     let fits_key = |chain: &[CertificateDer]| {
@@ -55,6 +46,22 @@ pub(super) fn identity(certificate: &PemSource, key: &PemSource) -> Result<Certi
     let text =
         format!("{certificate} and {key} do not match: the key belongs to another certificate");
     Err(Error::new(Status::Invalid, text))
+}
+
+/// Says why a key cannot be used for signing.
+fn flaw_of_key(key: &PrivateKeyDer<'_>) -> String {
+    let bytes = key.secret_der();
+    // `try_from` goes by the contents, as OpenSSL does, and the PEM reader by the label.
+    if PrivateKeyDer::try_from(bytes).is_ok_and(|actual| any_supported_type(&actual).is_ok()) {
+        return "the PEM label in its BEGIN line does not match the key's format; \
+                openssl pkey -in FILE -out NEW corrects it"
+            .to_owned();
+    }
+    if yasna::parse_ber(bytes, |reader| reader.read_der()).is_err() {
+        return "it is damaged; a line of it may be missing".to_owned();
+    }
+    let kind = if contains(bytes, P521) { "the curve P-521" } else { "its type or size" };
+    format!("{kind} is not supported; use P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits")
 }
 
 /// The certificates of the trusted CAs. A text that is usable in part gets a warning and no repair,

@@ -9,6 +9,7 @@ use super::error::{invalid, twice, unknown};
 use super::scheme::Kind;
 use super::{go_redis, platforms, tls};
 use crate::base::error::Result;
+use crate::base::first_time::warn_once;
 use crate::base::options::{ClientOptions, MAX_SPAN};
 use crate::redis::resp::Login;
 
@@ -57,6 +58,34 @@ const OF_ONE_KIND: [&str; 10] = [
     "user",
 ];
 
+/// The names of all parameters that have an effect.
+fn names() -> impl Iterator<Item = &'static str> {
+    let own = OPTIONS.into_iter().chain(LOGIN).chain(OF_ONE_KIND);
+    own.chain(go_redis::TIMEOUTS).chain(tls::names()).chain(platforms::TLS_SWITCHES)
+}
+
+/// Finds a parameter that has become part of another one's value, because something other than `&`
+/// stands between them. `value` is still escaped, so that `%3F` can stand for an intended `?`.
+fn swallowed_parameter(value: &str) -> Option<&'static str> {
+    let separated = value.replace("\\u0026", "?");
+    let ignored = IGNORED.iter().chain(go_redis::IGNORED).chain(platforms::IGNORED).copied();
+    let known: Vec<_> = names().chain(ignored).collect();
+    let mut pairs = separated.split(['?', ';']).skip(1).filter_map(|pair| pair.split_once('='));
+    pairs.find_map(|(name, _)| known.iter().copied().find(|its| *its == name))
+}
+
+/// Such a URL is valid, but its locks may not exclude those of clients with the intended URL. The
+/// warning leaves out the value, which may contain a password.
+fn warn_of_swallowed_parameter(name: &str, value: &str) {
+    if let Some(other) = swallowed_parameter(value) {
+        warn_once!(
+            target: "portalock::setup",
+            "the URL parameter {other} has no effect, because it is part of the value of {name}; \
+             write & between parameters, or this client may not share its locks with the others"
+        );
+    }
+}
+
 /// Decoded values by the name of their parameter.
 #[derive(Default)]
 pub(super) struct Parameters(BTreeMap<String, String>);
@@ -79,6 +108,11 @@ impl Parameters {
             let name =
                 &*percent_decode_str(name).decode_utf8_lossy().replace(['\t', '\r', '\n'], "");
             let is_of_tls = tls::names().any(|its| its == name);
+            let is_ignored = IGNORED.contains(&name) || go_redis::IGNORED.contains(&name);
+            // A wrong value of any other parameter causes an error sooner or later.
+            if name == "prefix" || is_ignored {
+                warn_of_swallowed_parameter(name, value);
+            }
             if OPTIONS.contains(&name)
                 || go_redis::TIMEOUTS.contains(&name)
                 || platforms::TLS_SWITCHES.contains(&name)
@@ -89,7 +123,7 @@ impl Parameters {
                 kept.push(pair);
             } else if platforms::IGNORED.contains(&name) {
                 platforms::check_ignored(value)?;
-            } else if !IGNORED.contains(&name) && !go_redis::IGNORED.contains(&name) {
+            } else if !is_ignored {
                 return Err(unknown(if may_be_password { "" } else { pair }));
             }
             may_be_password = has_at || name == "pass" || name.ends_with("password");
@@ -225,10 +259,22 @@ mod tests {
         let first_cells = rows.map(|row| row.split('|').nth(1).unwrap());
         let listed = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
 
-        let own = OPTIONS.into_iter().chain(LOGIN).chain(OF_ONE_KIND);
-        let known =
-            own.chain(go_redis::TIMEOUTS).chain(tls::names()).chain(platforms::TLS_SWITCHES);
-        assert_eq!(BTreeSet::from_iter(listed), BTreeSet::from_iter(known));
+        assert_eq!(BTreeSet::from_iter(listed), BTreeSet::from_iter(names()));
+    }
+
+    #[test]
+    fn only_a_known_parameter_after_a_wrong_separator_counts_as_swallowed() {
+        for (value, swallowed) in [
+            ("shop:?db=3", Some("db")),
+            ("shop:;x=1;tls_ca_file=f", Some("tls_ca_file")),
+            ("shop:\\u0026timeout=5", Some("timeout")),
+            ("db=3", None),
+            ("shop:?tenant=3", None),
+            ("shop:?db", None),
+            ("shop:%3Fdb=3", None),
+        ] {
+            assert_eq!(swallowed_parameter(value), swallowed, "{value}");
+        }
     }
 
     #[test]

@@ -16,8 +16,8 @@ use crate::redis::transport::{Location, StreamOptions};
 /// Reads the URL of one server. The parameters for TLS are already removed.
 pub(super) fn parse(url: &str, options: &StreamOptions) -> Result<Server> {
     let info = url.into_connection_info().map_err(|error| {
-        if has_bare_ipv6_address(url) {
-            return invalid("an IPv6 address in a URL needs brackets, as in redis://[::1]:6379");
+        if let Some(flaw) = flaw_of_address(url) {
+            return invalid(flaw);
         }
         // If the text is no URL at all, the redis crate does not say why.
         let why = Url::parse(url).err().map_or_else(|| describe(&error), |why| why.to_string());
@@ -88,12 +88,20 @@ pub(super) fn split_login(authority: &str) -> (&str, &str) {
     authority.split_at(authority.rfind('@').map_or(0, |at| at + 1))
 }
 
-/// Whether the host is an IPv6 address without brackets, with or without a port after it.
-fn has_bare_ipv6_address(url: &str) -> bool {
-    let Some((_, rest)) = url.split_once("://") else { return false };
+/// Names a mistake in the host and port that the URL parser would report as something else.
+fn flaw_of_address(url: &str) -> Option<&'static str> {
+    let (_, rest) = url.split_once("://")?;
     let (_, address) = split_login(rest.split(['/', '?']).next().unwrap_or_default());
     let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
-    is_ipv6(address) || address.rsplit_once(':').is_some_and(|(host, _)| is_ipv6(host))
+    if is_ipv6(address) || address.rsplit_once(':').is_some_and(|(host, _)| is_ipv6(host)) {
+        Some("an IPv6 address in a URL needs brackets, as in redis://[::1]:6379")
+    } else if address.contains(',') {
+        Some("several hosts in a URL need redis-cluster:// or redis-sentinel://")
+    } else if address.contains(char::is_whitespace) {
+        Some("a host or port in the URL has a space; separate several hosts by a comma alone")
+    } else {
+        None
+    }
 }
 
 /// The message of the redis crate without its detail, which can contain the URL.

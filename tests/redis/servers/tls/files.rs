@@ -55,6 +55,24 @@ fn a_certificate_of_version_1_works_and_p521_is_named() {
 }
 
 #[test]
+fn a_key_with_a_wrong_label_or_a_missing_line_is_not_called_unsupported() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let secure = Secure::start(&authority, "yes");
+    let (certificate, key) = authority.certify("client", |_| {});
+    let text = read_to_string(&key).unwrap();
+    for (changed, cause) in [
+        (text.replace("PRIVATE KEY", "RSA PRIVATE KEY"), "label"),
+        (text.replace("PRIVATE KEY", "EC PRIVATE KEY"), "label"),
+        (text.replace(&format!("{}\n", text.lines().nth(2).unwrap()), ""), "damaged"),
+    ] {
+        write(&key, changed).unwrap();
+        let error = failure(client(&secure, &authority.ca(), &certificate, &key));
+        assert!(error.message().contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn a_trusted_certificate_section_is_named_with_a_command_that_converts_it() {
     needs!(Tls);
     let authority = Authority::new();
