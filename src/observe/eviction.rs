@@ -109,7 +109,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.tell_holders()?;
         if !self.before().is_complete() && !self.has_ended_a_writer() {
             self.extend(Duration::ZERO);
-            let reaped = self.observer.reap_shape(self.names, Shape::Lock);
+            let reaped = self.observer.reap_shape(self.names, Shape::Lock, self.timeout);
             let reaped = reaped.map_err(|error| self.incomplete(error.status(), error.message()));
             self.evicted.reaped = reaped?.killed;
             let everybody = self.hear_everybody()?;

@@ -43,7 +43,7 @@ impl Silence {
             });
             let remedy = match self.announced {
                 Some(time) if time > LONGEST_REAP => {
-                    "resume or end the unresponsive process, or start a waiter, such as portalock run NAME true"
+                    "resume or end the unresponsive process; if nobody waits, run portalock reap with the lock's name and a --timeout of at least that time"
                 }
                 _ => {
                     "resume or end the unresponsive process; if nobody waits, run portalock reap with the lock's name"

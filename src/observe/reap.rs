@@ -14,8 +14,8 @@ use crate::protocol::shape::{Shape, slots_under};
 use crate::protocol::{Names, Suspect};
 use crate::redis::resp::{Answer, rule};
 
-/// A reap waits out a silent member's session timeout plus grace only if they are at most this
-/// long. Otherwise it fails.
+/// A reap or an eviction outlasts its caller's timeout for a member's session timeout plus grace
+/// only if they are at most this long.
 pub(super) const LONGEST_REAP: Duration = Duration::from_secs(60);
 
 /// The result of [`reap_silent`](crate::Client::reap_silent).
@@ -36,13 +36,13 @@ impl Client {
     /// longer.
     ///
     /// # Errors
-    /// * `Unclear`: a silent member announces more than a minute, or the call's own messages do not
-    ///   come back. No connection was ended.
+    /// * `Unclear`: a silent member announces more than a minute and more than `timeout`, or the
+    ///   call's own messages do not come back. No connection was ended.
     /// * `Denied`: the user has no permission to list or to end connections.
     /// * Any other status says why the server cannot be used.
     pub fn reap_silent(&self, name: &str, timeout: Duration) -> Result<Reaped> {
         let plain = self.names_of(name)?;
-        let done = self.observe_once(&plain, timeout, |observer| observer.reap(&plain))?;
+        let done = self.observe_once(&plain, timeout, |observer| observer.reap(&plain, timeout))?;
         self.pool.counters().reaped(done.killed as u64);
         Ok(done)
     }
@@ -55,9 +55,25 @@ pub(super) struct SuspectProbe {
     pub(super) suspects: Vec<Suspect>,
 }
 
+/// Fails if a suspect may be silent for so long that the caller has to ask for that wait.
+fn check_announced_times(probes: &[SuspectProbe], allowed: Duration) -> Result<()> {
+    let suspects = probes.iter().flat_map(|probe| &probe.suspects);
+    let longest = suspects.filter_map(Suspect::announced).max().unwrap_or_default();
+    if longest <= allowed.max(LONGEST_REAP) {
+        return Ok(());
+    }
+    let seconds = longest.as_millis().div_ceil(1_000);
+    let text = format!(
+        "an unresponsive client may keep working for {seconds} s; to wait for that long and then \
+         disconnect it, pass a timeout of at least {seconds} s"
+    );
+    Err(Error::new(Status::Unclear, text))
+}
+
 impl Observer<'_> {
     /// Reaps the silent members of the lock with this name, and those of its slots if it has any.
-    pub(crate) fn reap(&mut self, plain: &Names) -> Result<Reaped> {
+    /// `allowed` is the caller's whole timeout.
+    pub(crate) fn reap(&mut self, plain: &Names, allowed: Duration) -> Result<Reaped> {
         // List one client, so that a user without `CLIENT LIST` gets an error now, and not only
         // once a member is silent.
         let mut commands = self.server.commands(plain)?;
@@ -67,10 +83,15 @@ impl Observer<'_> {
         self.ask_subscribed(plain, &inner);
         self.client_list()?;
         let shape = self.subscribed(&inner)?.shape();
-        self.reap_shape(plain, shape)
+        self.reap_shape(plain, shape, allowed)
     }
 
-    pub(super) fn reap_shape(&mut self, plain: &Names, shape: Shape) -> Result<Reaped> {
+    pub(super) fn reap_shape(
+        &mut self,
+        plain: &Names,
+        shape: Shape,
+        allowed: Duration,
+    ) -> Result<Reaped> {
         let (slots, timeout) =
             (slots_under(plain, shape.slots()).map_err(Error::invalid)?, self.time_left());
         let locks =
@@ -87,7 +108,7 @@ impl Observer<'_> {
         let mut killed = 0;
         if !open.is_empty() {
             let mut probes = self.begin_probes(&open)?;
-            self.await_verdict(&open, &mut probes, timeout)?;
+            self.await_verdict(&open, &mut probes, timeout, allowed)?;
             probes.iter().try_for_each(|probe| self.check_echo(probe))?;
             let silent = probes.iter().flat_map(|probe| &probe.suspects);
             killed = self.kill(plain, &silent.map(|suspect| suspect.client).collect())?.len();
@@ -146,21 +167,15 @@ impl Observer<'_> {
         locks: &[&Names],
         probes: &mut [SuspectProbe],
         timeout: Duration,
+        allowed: Duration,
     ) -> Result<()> {
         let listened_until = self.now() + timeout.mul_f32(0.8);
         self.clear_suspects(locks, probes, listened_until, timeout)?;
+        check_announced_times(probes, allowed)?;
         let mut until = listened_until;
         for probe in &*probes {
             let delivered_at = self.pings.answers(probe.ping).delivered_at.unwrap_or(self.now());
             for suspect in &probe.suspects {
-                if let Some(time) = suspect.announced().filter(|time| *time > LONGEST_REAP) {
-                    let seconds = time.as_secs();
-                    let text = format!(
-                        "an unresponsive client may keep working for {seconds} s; an acquire can \
-                         take over after that time"
-                    );
-                    return Err(Error::new(Status::Unclear, text));
-                }
                 until = until.max(delivered_at + suspect.allowed_silence());
             }
         }

@@ -151,6 +151,21 @@ fn reap_spares_a_member_that_announces_a_long_time() {
     assert!(ended.err.contains("may keep working"), "{ended:?}");
 }
 
+#[test]
+fn evict_removes_a_stalled_holder_with_long_timeouts_if_given_the_timeout_that_it_names() {
+    let server = Server::start();
+    let holder = holder(&server, &["--session-timeout=60", "--grace=0.5"]);
+    stop(holder.pid());
+    let ended = portalock(&server).args(&["evict", "--timeout", "1", "x"]).run();
+    assert_eq!((ended.code(), server.members("x")), (2, 1), "{ended:?}");
+    assert!(ended.err.contains("at least 61 s"), "{ended:?}");
+    let begun = std::time::Instant::now();
+    let evict = portalock(&server).args(&["evict", "--timeout", "61", "x"]).start();
+    assert!(wait_until(LONG * 4, || server.members("x") == 0));
+    assert!(begun.elapsed().as_secs_f64() > 60.5, "the holder was reaped too early");
+    assert_eq!(evict.wait().out, "reaped 1 silent\n");
+}
+
 /// A user who has access only to locks whose names begin with `app`.
 fn restricted(server: &Server) -> String {
     let user =

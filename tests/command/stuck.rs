@@ -41,20 +41,20 @@ fn warning(server: &Server, status_of_holders: i32) -> [String; 3] {
 
 #[test]
 fn a_frozen_holder_is_a_warning_that_says_what_happens_next() {
-    let check = |options: &str, time: &str, can_be_reaped: bool| {
+    let check = |options: &str, time: &str, advice: &str| {
         let server = Server::start();
         let holder = holder(&server, options);
         stop(holder.pid());
         let [found, why, fix] = warning(&server, 2);
         assert!(found.contains("answer; no answer from ") || found.contains("of slot"), "{found}");
         assert!(why.contains("the next waiter disconnects") && why.contains(time), "{why}");
-        assert_eq!(fix.contains("portalock reap"), can_be_reaped, "{fix}");
+        assert!(fix.contains("portalock reap") && fix.ends_with(advice), "{fix}");
         assert_eq!(portalock(&server).args(&["holders", "--json", "x"]).run().err, "");
     };
     std::thread::scope(|scope| {
-        scope.spawn(|| check("", "(20 s)", true));
-        scope.spawn(|| check("--permits 2", "(20 s)", true));
-        scope.spawn(|| check("--session-timeout 2m", "(130 s)", false));
+        scope.spawn(|| check("", "(20 s)", "name"));
+        scope.spawn(|| check("--permits 2", "(20 s)", "name"));
+        scope.spawn(|| check("--session-timeout 2m", "(130 s)", "--timeout of at least that time"));
     });
 }
 

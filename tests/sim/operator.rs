@@ -13,6 +13,7 @@ use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
 use crate::dice::Dice;
 use crate::effort::share_of;
+use crate::faults::Fault;
 use crate::scenarios::{self, HELD, session, silent_holder};
 use crate::setup::{Expected, Setup};
 use crate::socket::Plug;
@@ -171,6 +172,21 @@ fn an_operator_reaps_a_silent_holder_only_after_the_time_that_it_announces() {
     assert!(all.iter().filter(|(reaped, _)| *reaped == 1).count() > 30);
     let is_caught = |seed| reap_silent_holder(seed, Some(Clock::fast())).1.is_some();
     assert!((1..=60).any(is_caught), "an early reap goes unnoticed");
+}
+
+#[test]
+fn an_operator_waits_for_more_than_a_minute_only_with_a_timeout_that_covers_it() {
+    for (announced, timeout, reaps) in [(60, 1, 1), (90, 89, 0), (90, 90, 1), (90, 200, 1)] {
+        let mut dice = Dice::with_seed(1);
+        let setup = silent_holder(&mut dice, session(announced * SECOND, 0), 0, HELD, 400 * SECOND);
+        let planned = vec![(HELD, Fault::Pause, 400 * SECOND)];
+        let mut world = World::with_operator(Setup { planned, ..setup }, dice);
+        world.run_until(HELD + MS, |_| false);
+        let begun = world.instant(1);
+        assert_eq!(world.reap(0, timeout * SECOND), reaps, "{announced} s, timeout {timeout} s");
+        assert!(reaps == 0 || (world.instant(1) - begun).as_secs() >= announced);
+        assert_eq!(world.judge.violation, None);
+    }
 }
 
 #[test]
