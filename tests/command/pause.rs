@@ -47,6 +47,33 @@ fn a_run_says_once_why_it_waits() {
 }
 
 #[test]
+fn once_per_waits_through_a_pause_and_then_runs_the_job_on_one_host() {
+    let server = Server::start();
+    // The implied wait of 2 s ends during the pause.
+    let words = "run --reconnect --session-timeout 3 --grace 0.2 --once-per 20";
+    let all = KINDS.map(|(kind, _)| {
+        let kind = kind.replace("--permits 2", "--permits 1");
+        [(); 3].map(|()| start(&server, &format!("{words} {kind} echo ran")))
+    });
+    for hosts in all {
+        let hosts = hosts.map(Running::wait);
+        assert!(hosts.iter().all(|ended| ended.code() == 0), "{hosts:?}");
+        assert_eq!(hosts.map(|ended| ended.out).concat(), "ran\n");
+    }
+}
+
+/// Each of these runs would otherwise wait for an hour.
+#[test]
+fn once_per_gives_up_in_a_pause_at_half_of_its_period_or_at_an_explicit_limit() {
+    let server = Server::start();
+    for limit in ["--once-per 3", "--once-per 20h -w 1"] {
+        let ended = run(&server, &format!("{LENGTHY} {limit} job echo ran"));
+        assert_eq!((ended.code(), ended.out.as_str()), (69, ""), "{ended:?}");
+        assert!(ended.err.contains("waits another"), "{ended:?}");
+    }
+}
+
+#[test]
 fn the_doctor_reports_the_pause_that_holders_shows() {
     let server = Server::start();
     let waiter = start(&server, &format!("{LENGTHY} job true"));

@@ -216,7 +216,8 @@ pub struct Run {
     /// job.
     ///
     /// This is short for --hold-at-least SECONDS --no-linger -E 0, plus -w with a tenth of the hold
-    /// period, up to 2 minutes. An explicit -w, -n, -E or --hold-at-least takes precedence.
+    /// period, up to 2 minutes. A recovery pause extends that wait to at most half of the hold
+    /// period. An explicit -w, -n, -E or --hold-at-least takes precedence.
     ///
     /// Locks added by --with and --with-shared get the same hold period, so other jobs that need
     /// them are skipped or have to wait. To hold a second lock only while the command runs, nest a
@@ -406,6 +407,13 @@ impl Run {
         // the end of the period would run the job again.
         let within_period = (self.period().unwrap_or_default() / 10).min(ONCE_PER_WAIT);
         self.wait.or(self.once_per.map(|_| within_period))
+    }
+
+    /// The longest wait while a recovery pause blocks the lock, if that may exceed
+    /// [`limit`](Self::limit). It stays well within the period for the same reason.
+    pub fn limit_in_pause(&self) -> Option<Duration> {
+        let is_implied = self.wait.is_none() && !self.nonblock;
+        self.once_per().filter(|_| is_implied).map(|period| period / 2)
     }
 
     /// How long the lock stays taken after its grant; `None` for no period.

@@ -55,6 +55,11 @@ pub fn shorten(left: Duration) {
         heard.ends.map(|ends| Instant::now().checked_add(left).map_or(ends, |it| it.min(ends)));
 }
 
+/// Whether the library has reported a pause, which may be over by now.
+pub fn was_reported() -> bool {
+    heard().at.is_some()
+}
+
 /// What is left of the pause, if there is one.
 pub fn left() -> Option<Duration> {
     heard().ends?.checked_duration_since(Instant::now())

@@ -173,8 +173,11 @@ impl StatusLine<'_> {
             _ => {}
         }
         parts.push(match self.arguments.limit() {
-            Some(limit) => format!("{} left", whole(limit.saturating_sub(waited))),
-            None => format!("waited {}", whole(waited)),
+            // A recovery pause can extend the wait beyond its limit.
+            Some(limit) if waited <= limit || paused.is_none() => {
+                format!("{} left", whole(limit.saturating_sub(waited)))
+            }
+            _ => format!("waited {}", whole(waited)),
         });
         parts.join(", ")
     }

@@ -90,6 +90,7 @@ fn acquire(
         live,
         faults: Faults::new(),
         begun,
+        extended_until: None,
         was_reached: arguments.campaign,
         signal: None,
         stop: None,
@@ -210,6 +211,8 @@ struct Waiting<'a> {
     live: Live<'a>,
     faults: Faults,
     begun: Instant,
+    /// When to cancel the acquire that extends the wait during a recovery pause.
+    extended_until: Option<Instant>,
     /// Whether the server has answered since the start. If it never has, a wait without a limit
     /// gives up. With `--campaign` this starts as `true`, so that the run keeps waiting for the
     /// server.
@@ -229,11 +232,16 @@ impl Waiting<'_> {
         loop {
             searches.poll(self.client, self.arguments);
             self.tell_lasting_fault();
+            if self.extended_until.take_if(|at| *at <= Instant::now()).is_some() {
+                self.lock.cancel();
+            }
             let due = searches.next.min(self.faults.next);
-            let until = self.live.next_drawing().map_or(due, |at| at.min(due));
+            let timers = self.live.next_drawing().into_iter().chain(self.extended_until);
+            let until = timers.fold(due, Instant::min);
             match inbox.next(Some(until)) {
                 Some(News::Acquired(outcome)) => {
-                    if let Some(outcome) = self.stop_if_asked(outcome, inbox) {
+                    let outcome = self.stop_if_asked(outcome, inbox);
+                    if let Some(outcome) = outcome.and_then(|it| self.extend_for_pause(it)) {
                         self.live.end();
                         return self.wait_end(outcome);
                     }
@@ -253,8 +261,9 @@ impl Waiting<'_> {
     }
 
     /// Handles the outcome of an acquire. If it was cancelled for a signal such as Ctrl-Z, stops
-    /// the process, and begins a new acquire when the process is continued. Returns the outcome of
-    /// the wait, or `None` if the wait goes on.
+    /// the process, and begins a new acquire when the process is continued. A new acquire also
+    /// follows the end of an extension, so that the run can report what blocks the lock by then.
+    /// Returns the outcome of the wait, or `None` if the wait goes on.
     fn stop_if_asked(
         &mut self,
         outcome: Result<(), Error>,
@@ -288,7 +297,30 @@ impl Waiting<'_> {
             // the new password file, and not fail at once.
             self.lock.note_lost_term();
         }
-        let wait = patience(self.arguments, self.begun.elapsed());
+        self.extended_until = None;
+        self.begin_again(patience(self.arguments, self.begun.elapsed()))
+    }
+
+    /// Extends the wait that `--once-per` implies, if a recovery pause has outlasted it. Otherwise
+    /// no host would run the job. A try waits through the pause, and ends as soon as it finds a
+    /// holder or a period. Returns the outcome of the wait, or `None` if the wait goes on.
+    fn extend_for_pause(&mut self, outcome: Result<(), Error>) -> Option<Result<(), Error>> {
+        // The error is a plain timeout if the pause has only just ended.
+        let may_be_pause =
+            |error: &Error| matches!(error.status(), Status::Server | Status::Timeout);
+        let is_paused = deferral::was_reported() && outcome.as_ref().is_err_and(may_be_pause);
+        let goes_on = self.signal.is_none() && self.failure.is_none();
+        match self.arguments.limit_in_pause().filter(|limit| self.begun.elapsed() < *limit) {
+            Some(limit) if is_paused && goes_on && self.extended_until.is_none() => {
+                self.extended_until = Some(self.begun + limit);
+                self.begin_again(Wait::Once)
+            }
+            _ => Some(outcome),
+        }
+    }
+
+    /// Begins another acquire. Returns its outcome if it ends at once.
+    fn begin_again(&self, wait: Wait) -> Option<Result<(), Error>> {
         self.lock.begin_acquire(None, wait).map(|is_held| is_held.then_some(())).transpose()
     }
 
