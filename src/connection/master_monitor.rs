@@ -149,7 +149,8 @@ impl Task for MasterMonitor {
         if let Some(alarm) = &mut *lock(&self.alarm) {
             alarm.set(None);
         }
-        let why = "no sentinel has confirmed the master for too long: there may be a new one";
+        let why = "no sentinel has confirmed the master for too long: there may be a new one, or \
+                   this process may have stalled";
         // A sentinel may have confirmed the master since the alarm was set. Then the connections
         // stay, except that those with reservations end if the sentinels' votes have expired.
         if self.read(SentinelRoutes::lapse).is_some_and(|at| at > Instant::now()) {
