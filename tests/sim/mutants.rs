@@ -8,7 +8,8 @@
 //! * `TakeOldCount` and `TakeEarlyPongs` show in one seed of some thousands.
 //!
 //! `NeverLook` needs all members with a seat to crash together, so `dead_waiters.rs` has a scene
-//! for it. `ScanOnlyInTurn` and `PutOffScan` need an overload, which `arrivals.rs` has.
+//! for it. `ScanOnlyInTurn` needs an overload, which `arrivals.rs` has. The effect of `PutOffScan`
+//! is smaller than the differences between seeds, so it has a unit test.
 
 use portalock::protocol::Mutant;
 

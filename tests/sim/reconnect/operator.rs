@@ -42,11 +42,14 @@ fn no_lock_looks_free_while_its_holder_is_away() {
     use Fault::*;
     let (names, mut away) = (Names::new(LOCK).unwrap(), 0);
     for seed in 1..=20 {
-        let mut world = World::new([Plan::draw, Plan::varied][seed as usize % 2](
-            seed,
-            Some(&[Reset, HalfClose, HalfClose, Blackhole, Partition, Loading]),
-            None,
-        ));
+        let faults = [Reset, HalfClose, HalfClose, Blackhole, Partition, Loading];
+        let mut plan = [Plan::draw, Plan::varied][seed as usize % 2](seed, Some(&faults), None);
+        // After a restart, a client that checks neither reservations nor periods can take the lock
+        // of a holder that is away. That is a documented limit.
+        if plan.hosts.iter().any(|host| !host.reconnects && !host.is_command) {
+            plan.faults.retain(|fault| *fault != Loading);
+        }
+        let mut world = World::new(plan);
         while world.now < END {
             let (begun, master) = (world.now, world.masters.latest());
             let (plugs, id) = ((world.dial(0, master), None), 1 << 127 | u128::from(begun) << 32);

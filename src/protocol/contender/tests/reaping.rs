@@ -82,6 +82,29 @@ fn an_unanswered_ping_is_repeated_less_and_less_often() {
     assert!((2..=4).contains(&pings), "{pings} pings within unavailable_timeout");
 }
 
+/// Returns when the reap scan is due after a waiter has repeated its ping every 100 ms for 3 s, as
+/// it does while members keep leaving.
+fn scan_due_after_early_pings() -> Time {
+    let mut bench = Bench::asking(Mode::Exclusive, 2);
+    for number in 1..=30 {
+        bench.now += Duration::from_millis(100);
+        bench.contender.recheck(bench.now);
+        bench.outputs();
+        bench.run_ping(number, 2);
+    }
+    bench.contender.due(Timer::ReapScan).unwrap()
+}
+
+#[test]
+fn repeated_pings_do_not_put_off_a_scan() {
+    assert!(scan_due_after_early_pings() < 2 * TIMING.unavailable);
+    #[cfg(feature = "mutants")]
+    {
+        let _fault = crate::protocol::MutantSwitch::new(Some(Mutant::PutOffScan));
+        assert!(scan_due_after_early_pings() > 3 * TIMING.unavailable);
+    }
+}
+
 #[test]
 fn members_that_come_and_go_do_not_save_a_silent_one() {
     let mut bench = calling(1, &[suspect(1, LOW)]);
