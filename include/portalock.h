@@ -1272,8 +1272,7 @@ pl_status pl_lock_holder_id(const struct pl_lock *lock,
  *
  * @param lock    the lock
  * @param buffer  receives the name and a NUL
- * @param size    the size of the buffer in bytes; three times the length of the lock's name, plus 40, is
- *                enough
+ * @param size    the size of the buffer in bytes; 4096 is always enough
  * @param error   receives the error; may be `NULL`
  * @retval PL_OK        the name is in the buffer
  * @retval PL_NOT_HELD  the lock is not held and not being acquired

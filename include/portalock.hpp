@@ -2223,11 +2223,9 @@ public:
     /// Returns the name of the lock's connection, as CLIENT LIST shows it. Empty if there is none.
     [[PORTALOCK_ABI]] std::string client_name() const
     {
-        std::string text(3 * name().size() + 40, '\0');
-        detail::outcome told =
-            detail::ask(pl_lock_client_name, native_handle(), text.data(), text.size());
-        text.resize(told.ok() ? text.find('\0') : 0);
-        return text;
+        char text[4096];
+        detail::outcome told = detail::ask(pl_lock_client_name, native_handle(), text, sizeof text);
+        return told.ok() ? text : std::string();
     }
 
     /// Stores a pointer for the application. event::data() returns it.

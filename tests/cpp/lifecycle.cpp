@@ -202,6 +202,22 @@ static void a_lock_describes_its_holder(const pl::client &client)
     THROWS(invalid, client.probe_holders("", 5s));
 }
 
+static void every_held_lock_names_its_connection(const char *url)
+{
+    // With its prefix, the lock has the longest name that is allowed, and each space takes three bytes.
+    const pl::client prefixed(url, pl::client_options().prefix(std::string(512, ' ')));
+    const pl::client plain(url);
+    const pl::client sharing(url, pl::client_options().shared_connection());
+    pl::lock longest(prefixed, std::string(512, ' '));
+    pl::semaphore permits(plain, "s", 4);
+    pl::lock_set set(plain, {{"a"}, {"the-later-name-is-longer"}});
+    pl::lock shared(sharing, "b");
+    for (pl::mutex *one : std::initializer_list<pl::mutex *>{&longest, &permits, &set, &shared}) {
+        const std::lock_guard guard(*one);
+        CHECK(!one->client_name().empty());
+    }
+}
+
 static void a_hold_is_certain_for_its_session_timeout(const pl::client &client)
 {
     THROWS(invalid, pl::lock(client, "x", pl::lock_options().session_timeout(99ms)));
@@ -240,6 +256,7 @@ int main(int argc, char **argv)
     durations_are_rounded_up_and_bounded(client);
     statistics_count_all_operations(argv[1]);
     a_lock_describes_its_holder(client);
+    every_held_lock_names_its_connection(argv[1]);
     a_hold_is_certain_for_its_session_timeout(client);
     a_loss_is_reported(client);
     return 0;
