@@ -113,6 +113,16 @@ __asm__(PORTALOCK_HIDE_GUARDS("N9portalock8lock_setE"));
 #endif
 /// @endcond
 
+// Qt, curses and PostgreSQL define macros with these names. The end of this header restores them.
+#pragma push_macro("forever")
+#pragma push_macro("fprintf")
+#pragma push_macro("slots")
+#pragma push_macro("timeout")
+#undef forever
+#undef fprintf
+#undef slots
+#undef timeout
+
 namespace portalock {
 
 // --- Errors ------------------------------------------------------------------------------------------
@@ -3551,6 +3561,11 @@ template <class Callable> void set_log_handler(log_level level, Callable &&calla
 inline std::string_view version() noexcept { return pl_version(); }
 
 } // namespace portalock
+
+#pragma pop_macro("forever")
+#pragma pop_macro("fprintf")
+#pragma pop_macro("slots")
+#pragma pop_macro("timeout")
 
 #endif /* C++17 */
 #endif /* PORTALOCK_HPP */

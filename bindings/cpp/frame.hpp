@@ -113,6 +113,16 @@ __asm__(PORTALOCK_HIDE_GUARDS("N9portalock8lock_setE"));
 #endif
 /// @endcond
 
+// Qt, curses and PostgreSQL define macros with these names. The end of this header restores them.
+#pragma push_macro("forever")
+#pragma push_macro("fprintf")
+#pragma push_macro("slots")
+#pragma push_macro("timeout")
+#undef forever
+#undef fprintf
+#undef slots
+#undef timeout
+
 namespace portalock {
 
 #include "errors.hpp"
@@ -142,6 +152,11 @@ namespace portalock {
 #include "process.hpp"
 
 } // namespace portalock
+
+#pragma pop_macro("forever")
+#pragma pop_macro("fprintf")
+#pragma pop_macro("slots")
+#pragma pop_macro("timeout")
 
 #endif /* C++17 */
 #endif /* PORTALOCK_HPP */

@@ -164,6 +164,17 @@ fn without_cpp17_the_cpp_header_gives_one_error() {
     }
 }
 
+#[test]
+fn the_headers_compile_after_the_macros_of_other_libraries() {
+    for (compiler, exceptions) in [("g++", "-fno-exceptions"), ("clang++", "-fexceptions")] {
+        let mut command = Command::new(compiler);
+        command.args(["-std=c++20", exceptions, "-Iinclude"]).args(WARNINGS);
+        let outcome = command.arg("tests/cpp/macros.cpp").current_dir(root()).output().unwrap();
+        let words = String::from_utf8_lossy(&outcome.stderr);
+        assert!(outcome.status.success(), "{compiler}: {words}");
+    }
+}
+
 /// Each compiler uses each standard and each set of flags.
 #[test]
 fn the_cpp_header_can_be_included_alone_and_in_two_files() {
