@@ -844,7 +844,8 @@ public:
     /// - If that thread locks again first, its next release counts as the late one, and its new hold may last until
     ///   the limit. Each later release ends its newest hold, even if it is the late one after all.
     /// - While a late release is missing, one by a thread that has not locked could be that one. It reports
-    ///   errc::lost, and the present hold may last until its limit.
+    ///   errc::lost, and the present hold may last until its limit. If the late release never comes, this state is
+    ///   permanent, and the object grows with each such hold.
     /// - If several threads read, a release by a thread that has not locked can count for the wrong reader. If that
     ///   reader then exceeds the limit, it gets the answers of the next hold, and its release can succeed. The callback
     ///   of mutex::on_lost() still reports the loss.
