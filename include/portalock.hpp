@@ -1457,9 +1457,7 @@ private:
             return outcome(PL_CANCELLED);
         if (waits_for_itself)
             return outcome::saying(PL_LOST, "this thread has to release its outer read lock before it can read again");
-        if (!outage.ok())
-            return outage;
-        return in_time ? outcome() : refusal(mine, is_waiting ? PL_TIMEOUT : PL_LOCKED);
+        return in_time ? outcome() : refusal(mine, is_waiting ? PL_TIMEOUT : PL_LOCKED, std::move(outage));
     }
 
     /// With `fail_when_locked`, a reader still waits for other readers, because they do not conflict: while one of them
@@ -1477,11 +1475,12 @@ private:
         return outage.ok();
     }
 
-    /// Returns why a caller has not got its turn.
-    outcome refusal(const want &mine, pl_status status) const noexcept
+    /// Returns why a caller has not got its turn. A caller that has given up because of an outage passes that outage.
+    outcome refusal(const want &mine, pl_status status, outcome outage) const noexcept
     {
         // If the thread that comes first cannot use the server, the lock may well be free.
-        outcome outage = ask(pl_lock_outage, handle());
+        if (outage.ok())
+            outage = ask(pl_lock_outage, handle());
         if (!outage.ok())
             return outage;
         if (is_held_by_caller())
