@@ -200,16 +200,14 @@ impl<'a> Checker<'a> {
     /// plans it, but a slow machine can make any unlock late.
     fn unlocked_by_another(&self, attempt: &Attempt, granted_after: Time) -> Option<Time> {
         let limit = self.limit_of(attempt)?;
-        if attempt.released.as_ref().is_some_and(|released| released.is_ok()) {
+        if attempt.released_ok_at().is_some() {
             return None;
         }
         let has_ended_it = |earlier: &&Hold| {
-            let Attempt { step, released, .. } = earlier.attempt;
             let late_from = granted_after.max(earlier.granted_after + limit);
             share_an_object(attempt, earlier.attempt)
-                && step.end == End::Hand
-                && !step.has_handle
-                && released.as_ref().is_some_and(|unlock| unlock.is_ok() && unlock.at > late_from)
+                && earlier.attempt.step.is_handed_without_handle()
+                && earlier.attempt.released_ok_at().is_some_and(|at| at > late_from)
         };
         self.holds.iter().filter(has_ended_it).filter_map(|earlier| earlier.attempt.releases).min()
     }
@@ -234,8 +232,7 @@ impl<'a> Checker<'a> {
             let Attempt { step, asked, .. } = other.attempt;
             self.joins(other.attempt)
                 && step.thread != hold.attempt.step.thread
-                && step.end == End::Hand
-                && !step.has_handle
+                && step.is_handed_without_handle()
                 && *asked < hold.begins() + JOINABLE
                 && self.leaves_at(other.attempt) > hold.attempt.asked
         };
@@ -246,7 +243,7 @@ impl<'a> Checker<'a> {
     /// missing.
     fn is_in_doubt(&self, attempt: &Attempt) -> bool {
         let is_late = |other: &&Hold| {
-            let has_succeeded = other.attempt.released.as_ref().is_some_and(|it| it.is_ok());
+            let has_succeeded = other.attempt.released_ok_at().is_some();
             let overtime = other.limit_ends..self.leaves_at(other.attempt);
             let is_late_unnoticed =
                 overtime.contains(&attempt.answer.at) && self.may_be_taken_for_handed_read(other);
@@ -288,10 +285,8 @@ impl<'a> Checker<'a> {
     /// Each loss has to be reported once, and the release of a lost hold has to fail.
     fn check_loss_reports(&mut self) {
         let may_be_lost = |hold: &&Hold| {
-            let Attempt { cut, released, .. } = hold.attempt;
-            let is_in_time =
-                released.as_ref().is_some_and(|it| it.is_ok() && it.at < hold.limit_ends);
-            cut.is_some() || self.limit_of(hold.attempt).is_some() && !is_in_time
+            let is_in_time = hold.attempt.released_ok_at().is_some_and(|at| at < hold.limit_ends);
+            hold.attempt.cut.is_some() || self.limit_of(hold.attempt).is_some() && !is_in_time
         };
         let known = self.holds.iter().filter(may_be_lost).count();
         let unseen = self.attempts.iter().filter(|it| self.may_have_lost_unseen_grant(it)).count();

@@ -58,6 +58,11 @@ impl Attempt {
     pub fn was_seen(&self) -> bool {
         self.held.first().is_some_and(|(_, is_held)| *is_held)
     }
+
+    /// Returns when the release has returned, if it has succeeded.
+    pub fn released_ok_at(&self) -> Option<Time> {
+        self.released.as_ref().filter(|released| released.is_ok()).map(|released| released.at)
+    }
 }
 
 /// Returns the lines that belong to this program.

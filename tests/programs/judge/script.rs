@@ -80,6 +80,11 @@ impl Step {
         end: End::Release,
     };
     pub const READ: Self = Self { writes: false, ..Self::WRITE };
+
+    /// Whether another thread ends this hold with an unlock that names no hold.
+    pub fn is_handed_without_handle(&self) -> bool {
+        self.end == End::Hand && !self.has_handle
+    }
 }
 
 /// The options are those of the object that the threads share. The rival has none of them.
