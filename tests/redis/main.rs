@@ -97,11 +97,15 @@ fn status<T>(result: Result<T>) -> Status {
 /// grace. The manual allows 3 s more for a waiter that has never heard from that member.
 const PASSED: std::ops::Range<Duration> = ms(4_500)..ms(8_500);
 
-/// Returns a lock whose first health check comes after 5 s at the earliest.
-fn seldom_checked_lock(client: &portalock::Client, name: &str) -> portalock::Lock {
-    let mut options = portalock::LockOptions::new();
+/// Returns options with which the first health check comes after 5 s at the earliest.
+fn seldom_checked() -> LockOptions {
+    let mut options = LockOptions::new();
     options.session_timeout(ms(40_000)).unwrap();
-    client.lock(name, options).unwrap()
+    options
+}
+
+fn seldom_checked_lock(client: &portalock::Client, name: &str) -> Lock {
+    client.lock(name, seldom_checked()).unwrap()
 }
 
 /// A lock with its own client, this health check interval in milliseconds, and a session timeout

@@ -4,13 +4,13 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::sleep;
 use std::time::Duration;
 
-use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, EventKind, Lock, Mode, Status, Wait};
 
 use super::load::{expect_all, start_all};
 use crate::support::process::alone;
 use crate::support::proxy::{Direction, Proxy};
 use crate::support::{Server, wait_until};
-use crate::{LONG, client, logged, ms, seldom_checked_lock, sharing_client};
+use crate::{LONG, client, logged, ms, seldom_checked, seldom_checked_lock, sharing_client};
 
 /// How long a stall lasts. After 200 ms, a join first reads the replies that have arrived.
 const STALL: Duration = Duration::from_millis(250);
@@ -98,12 +98,10 @@ fn holding(url: &str) -> (Client, Lock) {
 }
 
 /// A lock set joins on its caller's thread, but leaves the replies to the keep-alive thread. This
-/// one has the timeouts of [`seldom_checked_lock`], so that both use the same connection.
+/// one has the options of [`seldom_checked_lock`], so that both use the same connection.
 fn seldom_checked_set(sharing: &Client) -> Lock {
-    let mut options = LockOptions::new();
-    options.session_timeout(ms(40_000)).unwrap();
     // The join of a second lock could write that of the first, and so hide a delay.
-    sharing.lock_set([("in-set", Mode::Exclusive)], options).unwrap()
+    sharing.lock_set([("in-set", Mode::Exclusive)], seldom_checked()).unwrap()
 }
 
 /// No reply arrives and no timer is due, so only the end of the round can cause the write.
