@@ -55,9 +55,10 @@ impl Built {
         let go = TempDir::new().unwrap();
         go::build("tests/mixed/go", ".", go.path());
         let c = Recipe { compiler: "cc", standard: "c11", flags: &[], libraries: &["-lportalock"] };
+        let sources = ["tests/mixed/worker.c"];
         Self {
-            c: Program::compile_by(&c, &["tests/mixed/worker.c"]),
-            before: Program::compile_unchecked(&c, &["tests/mixed/worker.c"]),
+            c: Program::compile_by(&c, &sources),
+            before: Program::compile_unchecked(&c, &sources),
             cpp: Program::compile("tests/mixed/worker.cpp", &["-lportalock"]),
             go,
             python: peers::python("4.4.2"),
