@@ -53,13 +53,6 @@ endif()
 option(PORTALOCK_BUILD_STATIC "Build and install the static library" ON)
 # Another project that includes this one seldom needs the command.
 option(PORTALOCK_COMMAND "Build and install the command portalock" ${top_level})
-# With link-time optimisation, the library shares no compiled code with the command. Building both then takes much longer.
-if(PORTALOCK_COMMAND)
-  set(lto_by_default OFF)
-else()
-  set(lto_by_default ON)
-endif()
-option(PORTALOCK_LTO "Build the library with link-time optimisation, except in a debug build" ${lto_by_default})
 option(PORTALOCK_BUILD_EXAMPLES "Build the examples in C and C++" OFF)
 option(PORTALOCK_BUILD_TESTS "Let ctest run the tests of the C and the C++ interface" OFF)
 option(PORTALOCK_INSTALL "Install the library with the project" ${top_level})
@@ -112,8 +105,10 @@ set(cargo_dir "${PORTALOCK_CARGO_TARGET_DIR}")
 set(assets "${cargo_dir}/portalock-assets")
 # The folder below a target directory in which cargo puts its results.
 set(results "${profile}")
+set(target_args)
 if(PORTALOCK_RUST_TARGET)
-  list(APPEND cargo_args --target "${PORTALOCK_RUST_TARGET}")
+  set(target_args --target "${PORTALOCK_RUST_TARGET}")
+  list(APPEND cargo_args ${target_args})
   set(results "${PORTALOCK_RUST_TARGET}/${profile}")
 else()
   # This is no error, because CARGO may be a wrapper that chooses the target.
@@ -124,6 +119,41 @@ else()
   # For musl, the Rust of rustup links statically by default, and then makes no shared library.
   list(APPEND cargo_args --config [=[target.'cfg(target_env="musl")'.rustflags=["-Ctarget-feature=-crt-static"]]=])
 endif()
+
+# The tools for cmake/static-library.cmake. Those of the C compiler may be for another processor than PORTALOCK_RUST_TARGET,
+# and only GNU's linker is sure to have the options.
+set(processor "${CMAKE_SYSTEM_PROCESSOR}")
+if(PORTALOCK_RUST_TARGET)
+  string(REGEX MATCH "^[^-]+" processor "${PORTALOCK_RUST_TARGET}")
+endif()
+set(tools "-DLINKER=${CMAKE_LINKER}" "-DOBJCOPY=${CMAKE_OBJCOPY}" "-DAR=${CMAKE_AR}")
+find_program(PORTALOCK_GNU_LD_${processor} ${processor}-linux-gnu-ld)
+mark_as_advanced(PORTALOCK_GNU_LD_${processor})
+if(CMAKE_SYSTEM_NAME STREQUAL "Linux" AND PORTALOCK_GNU_LD_${processor} MATCHES "^(.*)ld$")
+  set(tools "-DLINKER=${CMAKE_MATCH_1}ld" "-DOBJCOPY=${CMAKE_MATCH_1}objcopy" "-DAR=${CMAKE_MATCH_1}ar")
+endif()
+
+# Link-time optimisation has two drawbacks. The library then shares no compiled code with the command, so building both takes
+# much longer. And the static library links beside another Rust library only if the tools can hide its symbols, so they are
+# tried on an empty object for the Rust target.
+set(lto_by_default OFF)
+if(NOT PORTALOCK_COMMAND AND NOT DEFINED PORTALOCK_LTO)
+  get_filename_component(rust_bin "${CARGO}" DIRECTORY)
+  find_program(PORTALOCK_RUSTC rustc HINTS "${rust_bin}")
+  mark_as_advanced(PORTALOCK_RUSTC)
+  set(probe "${CMAKE_CURRENT_BINARY_DIR}/CMakeFiles/portalock_probe")
+  file(REMOVE_RECURSE "${probe}")
+  file(WRITE "${probe}/empty.rs" "")
+  execute_process(COMMAND "${PORTALOCK_RUSTC}" --crate-type lib --emit obj ${target_args} empty.rs
+                  WORKING_DIRECTORY "${probe}" ERROR_QUIET)
+  execute_process(COMMAND "${CMAKE_COMMAND}" "-DFROM=${probe}/empty.o" "-DTO=${probe}/empty.a" ${tools}
+                          -P "${CMAKE_CURRENT_SOURCE_DIR}/cmake/static-library.cmake"
+                  OUTPUT_VARIABLE complaint ERROR_VARIABLE complaint)
+  if(complaint STREQUAL "")
+    set(lto_by_default ON)
+  endif()
+endif()
+option(PORTALOCK_LTO "Build the library with link-time optimisation, except in a debug build" ${lto_by_default})
 
 set(cargo_commands)
 # Appends a run of cargo with this target directory and these arguments to cargo_commands.
@@ -156,19 +186,6 @@ set(include_dir "${CMAKE_CURRENT_SOURCE_DIR}/include")
 set(library_dir "${CMAKE_CURRENT_BINARY_DIR}/lib")
 set(shared "${library_dir}/${shared_name}")
 set(static "${library_dir}/libportalock.a")
-
-# The tools for cmake/static-library.cmake. Those of the C compiler may be for another processor than PORTALOCK_RUST_TARGET,
-# and only GNU's linker is sure to have the options.
-set(processor "${CMAKE_SYSTEM_PROCESSOR}")
-if(PORTALOCK_RUST_TARGET)
-  string(REGEX MATCH "^[^-]+" processor "${PORTALOCK_RUST_TARGET}")
-endif()
-set(tools "-DLINKER=${CMAKE_LINKER}" "-DOBJCOPY=${CMAKE_OBJCOPY}" "-DAR=${CMAKE_AR}")
-find_program(PORTALOCK_GNU_LD_${processor} ${processor}-linux-gnu-ld)
-mark_as_advanced(PORTALOCK_GNU_LD_${processor})
-if(CMAKE_SYSTEM_NAME STREQUAL "Linux" AND PORTALOCK_GNU_LD_${processor} MATCHES "^(.*)ld$")
-  set(tools "-DLINKER=${CMAKE_MATCH_1}ld" "-DOBJCOPY=${CMAKE_MATCH_1}objcopy" "-DAR=${CMAKE_MATCH_1}ar")
-endif()
 
 # This runs with every build, because only cargo knows whether its output is up to date.
 add_custom_target(portalock_build ALL

@@ -3,7 +3,8 @@
 #
 #   cmake -DFROM=cargo.a -DTO=libportalock.a -DLINKER=ld -DOBJCOPY=objcopy -DAR=ar -P static-library.cmake
 #
-# It needs tools for ELF files of the target. Without them it copies cargo's library.
+# It needs tools for ELF files of the target. Without them it copies cargo's library. It prints a message only in that case,
+# which CMakeLists.txt relies on to probe the tools.
 cmake_minimum_required(VERSION 3.16)
 
 set(list "${CMAKE_CURRENT_LIST_DIR}/../include/portalock.symbols")

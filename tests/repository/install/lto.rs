@@ -47,6 +47,15 @@ fn cmake_uses_lto_with_the_command_on_request() {
     assert!(cmake_has_lto("-DPORTALOCK_COMMAND=ON -DPORTALOCK_LTO=ON"));
 }
 
+/// With LTO and visible symbols, the static library does not link beside another Rust library.
+#[test]
+fn cmake_uses_lto_only_on_request_if_it_cannot_hide_symbols() {
+    let no_tools =
+        "-DPORTALOCK_COMMAND=OFF -DCMAKE_LINKER=/bin/false -DPORTALOCK_GNU_LD_$(uname -m)=OFF";
+    assert!(!cmake_has_lto(no_tools));
+    assert!(cmake_has_lto(&format!("{no_tools} -DPORTALOCK_LTO=ON")));
+}
+
 #[test]
 fn the_gem_uses_lto() {
     assert!(has_lto("ruby bindings/ruby/ext/portalock/extconf.rb; make install sitearchdir=gem"));
