@@ -10,7 +10,11 @@ vcpkg_check_features(OUT_FEATURE_OPTIONS options FEATURES tools PORTALOCK_COMMAN
 if(VCPKG_LIBRARY_LINKAGE STREQUAL "dynamic")
   list(APPEND options -DPORTALOCK_BUILD_STATIC=OFF)
 endif()
-vcpkg_cmake_configure(SOURCE_PATH "${SOURCE_PATH}" OPTIONS ${options} -DPORTALOCK_LTO=ON "-DCARGO=${CARGO}")
+# Elsewhere CMake may be unable to hide Rust's symbols, and a static library with LTO would clash with other Rust libraries.
+if(VCPKG_TARGET_IS_LINUX OR VCPKG_LIBRARY_LINKAGE STREQUAL "dynamic")
+  list(APPEND options -DPORTALOCK_LTO=ON)
+endif()
+vcpkg_cmake_configure(SOURCE_PATH "${SOURCE_PATH}" OPTIONS ${options} "-DCARGO=${CARGO}")
 vcpkg_cmake_install()
 vcpkg_cmake_config_fixup(CONFIG_PATH lib/cmake/portalock)
 vcpkg_fixup_pkgconfig()
