@@ -74,9 +74,50 @@ class PackageTest < PortalockTest
     assert loaded.start_with?("#{@dir}/home/gems"), loaded
   end
 
-  def load_with(env)
-    command = [RbConfig.ruby, "-W", "-I", File.join(GEM, "lib"), "-r", "portalock", "-e", "puts :loaded"]
-    Open3.capture2e(CLEAN.merge(env), *command).first
+  # Loads the gem in a new process, after the code +before+ has run there.
+  def load_with(env, *options, before: "", gem: GEM)
+    code = "out = $stdout.dup; #{before}; require 'portalock'; out.puts :loaded"
+    Open3.capture2e(CLEAN.merge(env), RbConfig.ruby, "-W", *options, "-I", "#{gem}/lib", "-e", code).first
+  end
+
+  # Returns an environment in which only pkg-config finds the library, under its last name.
+  def library_for_pkg_config(folder)
+    skip "pkg-config is not installed" unless system("command -v pkg-config >/dev/null")
+    FileUtils.mkdir_p(folder)
+    FileUtils.cp(ENV.fetch("PORTALOCK_LIBRARY"), "#{folder}/#{Portalock::Library::PLAIN}")
+    File.binwrite("#{@dir}/portalock.pc", "libdir=#{folder}\nName: portalock\nDescription: x\nVersion: 0.1.0\n")
+    { "PORTALOCK_LIBRARY" => nil, "PKG_CONFIG_PATH" => @dir, "LD_LIBRARY_PATH" => nil }
+  end
+
+  def test_the_gem_loads_whatever_the_state_of_its_process
+    env = library_for_pkg_config(@dir)
+    ["trap(:CHLD, 'IGNORE')", "$stdin.close", "ENV['PORTALOCK_LOG'] = 255.chr",
+     "Dir.mkdir('#{@dir}/gone'); Dir.chdir('#{@dir}/gone'); Dir.rmdir('#{@dir}/gone')"].each do |before|
+      assert_equal "loaded\n", load_with(env.merge("LC_ALL" => "C.UTF-8"), before:), before
+    end
+  end
+
+  def test_the_gem_loads_in_a_process_that_cannot_run_pkg_config
+    env = library_for_pkg_config(@dir).merge("LD_LIBRARY_PATH" => @dir)
+    ["$stdout.close", "$stderr.close", "ThreadGroup::Default.freeze", "ENV['PATH'] = '#{@dir}'"].each do |before|
+      assert_equal "loaded\n", load_with(env, before:), before
+    end
+  end
+
+  def test_a_path_that_is_not_ascii_works_in_any_locale
+    env = library_for_pkg_config("#{@dir}/bibliothèque")
+    %w[C C.UTF-8].product([[], ["-U"]]) do |locale, options|
+      assert_equal "loaded\n", load_with(env.merge("LC_ALL" => locale), *options), [locale, options]
+      missing = { "LC_ALL" => locale, "PORTALOCK_LIBRARY" => "#{@dir}/bibliothèque/missing.so" }
+      assert_includes load_with(missing, *options).b, "(LoadError)"
+    end
+  end
+
+  def test_a_gem_that_contains_the_library_starts_no_child_process
+    FileUtils.cp_r("#{GEM}/lib", @dir)
+    FileUtils.cp(ENV.fetch("PORTALOCK_LIBRARY"), "#{@dir}/lib/portalock/#{Portalock::Library::PLAIN}")
+    before = "trap(:CHLD) { out.puts :child }"
+    assert_equal "loaded\n", load_with({ "PORTALOCK_LIBRARY" => nil }, before:, gem: @dir)
   end
 
   def test_pkg_config_finds_the_library
@@ -88,19 +129,19 @@ class PackageTest < PortalockTest
   end
 
   def test_a_missing_library_error_lists_all_places
-    said = load_with("PORTALOCK_LIBRARY" => "/nonexistent/libportalock.so")
+    said = load_with({ "PORTALOCK_LIBRARY" => "/nonexistent/libportalock.so" })
     assert_match(/LoadError/, said)
     assert_match(%r{^  /nonexistent/libportalock\.so: }, said)
     refute_match(/^  libportalock\.so/, said, "another place was tried")
     # cargo puts the folder of its build into the loader's path.
-    said = load_with("PORTALOCK_LIBRARY" => "", "PKG_CONFIG_PATH" => @dir, "LD_LIBRARY_PATH" => nil)
+    said = load_with({ "PORTALOCK_LIBRARY" => "", "PKG_CONFIG_PATH" => @dir, "LD_LIBRARY_PATH" => nil })
     skip "the library is installed here" if said == "loaded\n"
     assert_match(/^  libportalock\.so\.0: /, said)
     assert_match(/\$PORTALOCK_LIBRARY/, said)
   end
 
   def test_another_library_is_refused
-    assert_match(/pl_version/, load_with("PORTALOCK_LIBRARY" => "libc.so.6"))
+    assert_match(/pl_version/, load_with({ "PORTALOCK_LIBRARY" => "libc.so.6" }))
   end
 
   def test_ruby_has_no_warning_for_any_source

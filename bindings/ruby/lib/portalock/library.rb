@@ -19,21 +19,22 @@ module Portalock
       def find
         failures = []
         candidates.each do |path|
-          return yield(path)
+          # A path need not be valid text in the locale, and FFI's messages about it are binary.
+          return yield(path.b)
         rescue LoadError => e
-          failures << "  #{path}: #{e.message.lines.first.to_s.strip}"
+          failures << "  #{path.b}: #{e.message.b.lines.first.to_s.strip}"
         end
         raise LoadError, complaint(failures)
       end
 
       # The paths to try. If the environment names a library, that is the only one, so that a wrong name is
-      # reported.
-      # @return [Array<String>]
+      # reported. The list is lazy, so that a gem with its own library starts no child process.
+      # @return [Enumerable<String>]
       def candidates(env = ENV)
         named = env.fetch("PORTALOCK_LIBRARY", "")
         return [named] unless named.empty?
 
-        (bundled + from_pkg_config + [SONAME, PLAIN]).uniq
+        [-> { bundled }, -> { from_pkg_config }, -> { [SONAME, PLAIN] }].lazy.flat_map(&:call).uniq
       end
 
       private
@@ -46,21 +47,22 @@ module Portalock
         folders.product(names).map { |parts| File.join(parts) }.select { |path| File.exist?(path) }
       end
 
+      # Ignores the exit status, which is not available if the program ignores SIGCHLD or reaps all its children.
+      # pkg-config prints no folder if it fails.
       def from_pkg_config
-        words, _, status = Open3.capture3("pkg-config", "--variable=libdir", "portalock")
-        folder = words.strip
-        return [] if !status.success? || folder.empty?
+        folder = Open3.capture3("pkg-config", "--variable=libdir", "portalock", binmode: true).first.strip
+        return [] if folder.empty?
 
         [SONAME, PLAIN].map { |name| File.join(folder, name) }
-      rescue SystemCallError
-        [] # There is no pkg-config.
+      rescue SystemCallError, IOError, ThreadError
+        [] # There is no pkg-config, or Ruby cannot run it: a standard stream is closed, or no thread can start.
       end
 
       def complaint(failures)
-        <<~WORDS
+        <<~WORDS.force_encoding(Encoding::UTF_8).scrub
           portalock: the shared library cannot be loaded. These were tried:
           #{failures.join("\n")}
-          (in this order: $PORTALOCK_LIBRARY alone if it is set, #{__dir__}, pkg-config, the system's folders)
+          (in this order: $PORTALOCK_LIBRARY alone if it is set, #{__dir__.b}, pkg-config, the system's folders)
         WORDS
       end
     end

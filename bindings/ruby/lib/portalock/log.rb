@@ -21,7 +21,7 @@ module Portalock
 
       # @param setting [String] the value of PORTALOCK_LOG
       def initialize(setting)
-        named = LEVELS.find { |level| level.name.casecmp?(setting) }
+        named = LEVELS.find { |level| level.name.casecmp?(setting.b) }
         @level = named || :warn
         @seen = {} unless named
       end
