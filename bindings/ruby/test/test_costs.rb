@@ -19,6 +19,17 @@ class CostsTest < PortalockTest
     assert_includes 1..77, counts.min
   end
 
+  def test_a_block_under_a_permit_builds_one_semaphore
+    Portalock.configure { |config| config.url = "memory://#{name}" }
+    built = 0
+    trace = TracePoint.new(:c_call) { |call| built += 1 if call.method_id == :pl_semaphore_new }
+    trace.enable(target_thread: Thread.current) do
+      Portalock.synchronize(lock_name, permits: 3) { assert_equal 1, built }
+      Portalock.client.semaphore(lock_name, 3) { assert_equal 2, built }
+    end
+    assert_raises(Portalock::Invalid) { Portalock.client.semaphore(lock_name, 3, take: 4) }
+  end
+
   def test_threads_that_take_turns_need_no_more_memory
     assert_operator measured(<<~RUBY), :<, 20_000
       lock = client.lock("x", timeout: nil)

@@ -141,7 +141,7 @@ module Portalock
     end
 
     def new_lock(name, permits, options)
-      return client.semaphore(name, permits, **options).permit if permits
+      return client.lock(Maker.permit(name, permits, options[:take] || 1), **options) if permits
 
       # A shortcut: most callers pass no option but +timeout+, and {Client#lock} would spend a tenth of the time of a
       # whole +synchronize+ on checking its other options.

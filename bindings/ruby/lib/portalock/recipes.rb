@@ -40,8 +40,9 @@ module Portalock
     def semaphore(name, permits, hold: false, **options, &block)
       raise ArgumentError, "hold: true needs a block" if hold && !block
 
-      made = Semaphore.new(self, Maker.permit(name, permits, options[:take] || 1), options)
-      block ? made.synchronize(hold:, &block) : made
+      maker = Maker.permit(name, permits, options[:take] || 1)
+      # A block needs no {Semaphore}, which would build an extra permit only to check the arguments.
+      block ? lock(maker, hold:, **options, &block) : Semaphore.new(self, maker, options)
     end
 
     # Returns who uses the semaphore with this name. It asks as {Client#holders} does, and raises the same errors.
