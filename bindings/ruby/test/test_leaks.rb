@@ -50,6 +50,40 @@ class LeaksTest < PortalockTest
     end
   end
 
+  # For each way in which the gem calls the library, a function and the work that makes it fail.
+  FAILURES = {
+    pl_lock_fencing_token: :fencing_token.to_proc,
+    pl_lock_acquire_begin: ->(_) { Portalock::Native.begin_acquire(nil, 0, 0, nil) },
+    pl_hold_release_begin: :release.to_proc,
+    pl_lock_holder_id: ->(_) { Portalock::Native.make(:pl_lock_holder_id, nil, nil, 0) }
+  }.freeze
+
+  # Adds the errors of these functions to the {Ledger}.
+  module ErrorLedger
+    FAILURES.each_key do |function|
+      define_method(function) do |*arguments|
+        super(*arguments).tap { |status| Ledger::LIVE[arguments.last.read_pointer.to_i] = true if status.positive? }
+      end
+    end
+    Portalock::Native.singleton_class.prepend(self)
+  end
+
+  FAILURES.each do |function, work|
+    define_method("test_an_interrupt_at_every_step_of_a_failing_#{function}_leaks_no_error") do
+      assert_no_leak do |mine|
+        lock = mine.lock("x").tap { _1.synchronize { nil } } # Without an event thread, a release takes another way.
+        (1..).find do |step|
+          ends_before?(step) do
+            assert_kind_of Portalock::Error, work.call(lock)
+          rescue Portalock::Error
+            nil
+          end
+        end
+        lock.close
+      end
+    end
+  end
+
   private
 
   # Yields in another thread, so that no stack refers to the objects afterwards.

@@ -227,6 +227,8 @@ module Portalock
         status = public_send(function, *arguments, out)
         yield status if block_given?
         status == OK ? nil : error(status, out.read_pointer)
+      ensure
+        free_error(out)
       end
 
       # The same for the calls of each acquire and release. They reuse memory, and so take less time.
@@ -236,8 +238,11 @@ module Portalock
         status = pl_lock_acquire_begin(lock, mode, timeout, place, out)
         return error(status, out.read_pointer) unless status == OK
 
+        succeeded = true
         SPARES.push(out)
         nil
+      ensure
+        free_error(out) unless succeeded
       end
 
       # @return [Error, nil]
@@ -246,8 +251,11 @@ module Portalock
         status = public_send(function, *arguments, place, out)
         return error(status, out.read_pointer) unless status == OK
 
+        succeeded = true
         SPARES.push(out)
         nil
+      ensure
+        free_error(out) unless succeeded
       end
 
       # Like {call}, for a function that makes a handle. It reuses memory in the same way.
@@ -256,8 +264,11 @@ module Portalock
         status = public_send(function, *arguments, out)
         raise error(status, out.read_pointer) unless status == OK
 
+        succeeded = true
         SPARES.push(out)
         nil
+      ensure
+        free_error(out) unless succeeded
       end
 
       # Makes a handle, yields it, and frees it, also if an interrupt comes just as the function returns.
@@ -314,8 +325,12 @@ module Portalock
       def error(status, pointer)
         message = text(pl_error_message(pointer))
         Error.for(status, message, retryable: pl_error_retryable(pointer))
-      ensure
-        pl_error_free(pointer)
+      end
+
+      # Frees the error that a call has written to +out+, if any. The +ensure+ clause around the call has to do this,
+      # because an interrupt can come just as the function returns, before its status is known.
+      def free_error(out)
+        Thread.handle_interrupt(UNINTERRUPTED) { pl_error_free(out.read_pointer) if out }
       end
     end
   end
