@@ -196,6 +196,15 @@ class PortalockTest < Minitest::Test
     thread
   end
 
+  # Two threads wait for the mutex, and the first is killed just after an unlock has woken it.
+  def assert_passes_wake_up_on(mutex)
+    first, second = mutex.synchronize do
+      Array.new(2) { Thread.new { mutex.synchronize { nil } }.tap { |thread| eventually { thread.stop? } } }
+    end
+    first.kill
+    assert second.join(LONG)
+  end
+
   # A process that runs this Ruby code with the gem loaded.
   def ruby(code, *arguments)
     popen("-r", "portalock", "-e", code, *arguments)

@@ -70,6 +70,11 @@ class JobLimitsTest < PortalockTest
     assert_match(/no option ttl\b.*hold_at_most/, assert_raises(ArgumentError) { active(:test, ttl: 60) }.message)
   end
 
+  def test_an_interrupted_job_leaves_no_other_waiting_for_a_mutex
+    [Portalock::JobTests, Portalock::RunningJobs, Portalock::ParkingWatch, Portalock::UnservedQueues,
+     Portalock::SilentLines.new].each { |owner| assert_passes_wake_up_on owner.instance_variable_get(:@mutex) }
+  end
+
   def test_ordinary_keys_keep_their_names
     names = { nil => "", 7 => "7", "a,{b}" => "a%2C%7Bb%7D", [1, :a] => "1,a", { b: 1, a: 2 } => "a,2,b,1",
               [1, { force: true }] => "1,force,true", Date.new(2026, 1, 2) => "2026-01-02",

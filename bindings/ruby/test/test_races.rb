@@ -84,6 +84,12 @@ class RacesTest < PortalockTest
     assert waiters.last.join(LONG)
   end
 
+  { gate: :@mutex, inbox: :@mutex, handle: :@closing }.each do |part, variable|
+    define_method("test_an_interrupted_thread_leaves_no_other_waiting_for_the_mutex_of_the_#{part}") do
+      assert_passes_wake_up_on client.lock(lock_name).instance_variable_get(:"@#{part}").instance_variable_get(variable)
+    end
+  end
+
   def test_an_acquire_waits_until_an_unwanted_grant_is_released
     holder = held_elsewhere
     lock = client.lock(lock_name)

@@ -197,11 +197,11 @@ module Portalock
     # @return [nil]
     def close
       Thread.handle_interrupt(Object => :never) do
-        TrapContext.outside(optional: @handle.forked?) do
-          @pump.inboxes.each(&:close)
-          @pump.close(@handle)
-        end
+        TrapContext.outside { close_all }
+      rescue ThreadError
+        @handle.forked? ? close_all : raise # A forked child needs no mutex to close, and so no thread.
       end
+      nil
     end
 
     # @return [Boolean]
@@ -232,6 +232,11 @@ module Portalock
     end
 
     private
+
+    def close_all
+      @pump.inboxes.each(&:close)
+      @pump.close(@handle)
+    end
 
     def renewed_pointer
       @renewal.synchronize { renew_handle if @handle.inherited? } if @handle.inherited?

@@ -23,7 +23,7 @@ module Portalock
       @inbox = inbox
       @limit = limit
       # Locked during a release and while the next turn begins, so that a release cannot end the hold of the next turn.
-      @mutex = Mutex.new
+      @mutex = RelayingMutex.new
       @turn = nil
       @queue = []
       @cancels = 0

@@ -24,7 +24,7 @@ module Portalock
       @freed = freed
       @closed = false
       @pid = Process.pid
-      @closing = Mutex.new
+      @closing = RelayingMutex.new
       ObjectSpace.define_finalizer(self, Handle.releaser(free, place, @pid, name, freed))
       yield place
       @pointer = @unfreed = place.read_pointer

@@ -30,7 +30,7 @@ module Portalock
       @handle = handle
       @pump = pump
       @names = names
-      @mutex = Mutex.new
+      @mutex = RelayingMutex.new
       @releaser = Releaser.new(self, handle, pump, @mutex)
       @has_periods = settings && settings[:hold_at_least]
       @attempt = @term = nil

@@ -315,8 +315,11 @@ module Portalock
     # @return [nil]
     def close
       Thread.handle_interrupt(UNINTERRUPTED) do
-        TrapContext.outside(optional: @inbox.closes_without_mutex?) { @inbox.close }
+        TrapContext.outside { @inbox.close }
+      rescue ThreadError
+        @inbox.closes_without_mutex? ? @inbox.close : raise
       end
+      nil
     end
 
     # @return [Boolean]

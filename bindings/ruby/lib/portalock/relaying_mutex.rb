@@ -2,8 +2,8 @@
 
 module Portalock
   # A mutex that loses no wake-up. When a mutex is unlocked, Ruby 3.1 wakes only the first waiting thread. If that
-  # thread is interrupted just then, as by Timeout, the others sleep until the next unlock. For a mutex that guards a
-  # one-time step, such as the start of a thread, there is no next unlock, so they would sleep forever.
+  # thread is interrupted just then, as by Timeout, the others sleep until the next unlock, which may never come. So
+  # every mutex that the gem's threads share has to be of this class.
   # @api private
   class RelayingMutex < Mutex
     def synchronize

@@ -13,31 +13,18 @@ module Portalock
       # interrupt mask. The handler waits for that thread unless it stays blocked: it may need a mutex that the
       # interrupted code has, and can then finish only after the handler.
       #
-      # @param optional [Boolean] whether the block needs no mutex at present. It then runs in the handler itself if the
-      #   thread cannot start
       # @return [nil]
       # @raise [ThreadError] the thread cannot start, so the block has not run
-      def outside(optional: false, &block)
+      def outside(&)
         Mutex.new.synchronize { nil }
       rescue ThreadError
-        in_new_thread(optional, &block)
+        await(Thread.new(&))
       else
         yield
         nil
       end
 
       private
-
-      def in_new_thread(optional, &)
-        thread = Thread.new(&)
-      rescue ThreadError
-        raise unless optional
-
-        yield
-        nil
-      else
-        await(thread)
-      end
 
       # Bypasses a fiber scheduler, which would run other fibers in the middle of the interrupted code.
       def await(thread)

@@ -1,10 +1,12 @@
 # frozen_string_literal: true
 
+require_relative "../relaying_mutex"
+
 module Portalock
   # Detects that jobs run in an application's tests, and chooses the client for their limits there.
   # @api private
   module JobTests
-    @mutex = Mutex.new
+    @mutex = RelayingMutex.new
     @known = nil
     @parallel = false
 

@@ -1,5 +1,6 @@
 # frozen_string_literal: true
 
+require_relative "../relaying_mutex"
 require_relative "silent_lines"
 require_relative "unserved_queues"
 require_relative "vacancy"
@@ -23,7 +24,7 @@ module Portalock
     WARN_EVERY = 60
     private_constant :BUSY, :IDLE, :PATIENCE, :WARN_EVERY
 
-    @mutex = Mutex.new
+    @mutex = RelayingMutex.new
     @woken = ConditionVariable.new
     @silent = SilentLines.new
     @thread = nil

@@ -1,11 +1,13 @@
 # frozen_string_literal: true
 
+require_relative "../relaying_mutex"
+
 module Portalock
   # The jobs with limits that run in this worker, which a shutdown may interrupt. A *parked* job waits in Sidekiq's
   # schedule until its limit lets it run.
   # @api private
   module RunningJobs
-    @mutex = Mutex.new
+    @mutex = RelayingMutex.new
     @parkings = []
 
     class << self

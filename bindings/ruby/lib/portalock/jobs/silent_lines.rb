@@ -1,5 +1,7 @@
 # frozen_string_literal: true
 
+require_relative "../relaying_mutex"
+
 module Portalock
   # Remembers the lines that have sent a job to try for a place whose holder does not answer. That first attempt only
   # records on the lock server since when the holder is silent. A later attempt on the same lock name ends the holder's
@@ -14,7 +16,7 @@ module Portalock
     private_constant :RETURN_AFTER
 
     def initialize
-      @mutex = Mutex.new
+      @mutex = RelayingMutex.new
       # For each line's name, the monotonic time at which to return to it. A new time does not change a name's position
       # in the hash, so the lines stay in the order of their first attempts.
       @due_at = {}

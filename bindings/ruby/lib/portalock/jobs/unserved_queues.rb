@@ -1,5 +1,7 @@
 # frozen_string_literal: true
 
+require_relative "../relaying_mutex"
+
 module Portalock
   # Warns of parked jobs whose queue no worker serves. A *parked* job waits in Sidekiq's schedule until its limit lets
   # it run. So it does not show in the queue's length, and nobody would notice it otherwise.
@@ -9,7 +11,7 @@ module Portalock
     CHECK_EVERY = 60
     private_constant :CHECK_EVERY
 
-    @mutex = Mutex.new
+    @mutex = RelayingMutex.new
     @checked_at = {}
 
     class << self
