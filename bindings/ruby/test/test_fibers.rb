@@ -261,6 +261,21 @@ class FibersTest < PortalockTest
     end
   end
 
+  def test_a_release_in_a_signal_handler_wakes_a_fiber_whose_scheduler_locks_a_mutex
+    assert_raises(Portalock::NotHeld) do
+      client.campaign(lock_name) do |term|
+        before = trap(:USR1) { term.hold.release }
+        with_scheduler do |scheduler|
+          scheduler.define_singleton_method(:unblock) { |*arguments| Mutex.new.synchronize { super(*arguments) } }
+          Fiber.schedule { term.wait }
+          Process.kill(:USR1, Process.pid)
+        end
+      ensure
+        trap(:USR1, before)
+      end
+    end
+  end
+
   def test_no_other_fiber_runs_while_a_signal_handler_closes_a_lock
     lock = client.lock(lock_name).acquire
     order = []

@@ -170,6 +170,32 @@ class RecipesTest < PortalockTest
     free.close
   end
 
+  def test_every_release_wakes_the_threads_that_wait_for_the_end_of_the_term
+    %i[hold lock].product([:release.to_proc, :release_unused.to_proc, -> { _1.release(confirm: LONG) }]) do |part, way|
+      assert_raises(Portalock::NotHeld) do
+        client.campaign(lock_name) do |term|
+          sleepers = [nil, 3600].map { |timeout| Thread.new { term.wait(timeout) } }
+          eventually { sleepers.all?(&:stop?) }
+          way.call(term.public_send(part))
+          assert_equal([true, true], sleepers.map { |sleeper| sleeper.join(LONG)&.value })
+        end
+      end
+    end
+  end
+
+  def test_a_release_that_waits_for_the_server_ends_the_term_at_once
+    assert_raises(Portalock::NotHeld) do
+      client(stalled.url).campaign(lock_name, **DOUBTFUL) do |term|
+        sleeper = Thread.new { term.wait }
+        stall
+        Thread.new { sleeper.join(LONG).tap { stalled.resume } }.then do |resumer|
+          term.hold.release(confirm: 2 * LONG)
+          assert resumer.value
+        end
+      end
+    end
+  end
+
   # After the process was stopped for longer than the session timeout, held? is false for one round trip, and then the
   # hold goes on. A leader that has stopped because of that answer must get a new term.
   def test_a_leader_that_has_stopped_at_a_doubt_campaigns_again

@@ -115,6 +115,26 @@ class TrapsTest < PortalockTest
     end
   end
 
+  def test_a_release_wakes_a_leader_and_needs_no_thread
+    assert_raises(Portalock::NotHeld) do
+      @client.campaign(lock_name) do |term|
+        sleeper = Thread.new { term.wait }
+        eventually { sleeper.stop? }
+        Thread.stub(:new, ->(*) { flunk }) { trapped { term.hold.release } }
+        assert sleeper.join(LONG)
+      end
+    end
+  end
+
+  def test_a_release_wakes_a_leader_that_is_about_to_sleep
+    assert_raises(Portalock::NotHeld) do
+      @client.campaign(lock_name) do |term|
+        trace = TracePoint.new(:call) { trapped { term.hold.release } }
+        Timeout.timeout(LONG, Minitest::Assertion) { trace.enable(target: term.method(:pause)) { assert term.wait } }
+      end
+    end
+  end
+
   def test_a_refused_acquire_does_not_compete_with_other_threads
     Thread.new { @lock.acquire }.join
     assert_raises(ThreadError) { trapped { @lock.try_acquire } }

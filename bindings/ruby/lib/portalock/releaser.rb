@@ -95,6 +95,8 @@ module Portalock
       @latest = nil
       @spare = release
       failure && note_limit(failure, hold)
+    ensure
+      @inbox.term&.wake
     end
 
     # Sets @latest before it checks that the event thread runs. If that thread ends just now, either this method

@@ -17,7 +17,7 @@ module Portalock
       @hold = lock.hold
       @mutex = RelayingMutex.new
       @ended = ConditionVariable.new
-      @over = false
+      @over = @has_fibers = false
     end
 
     # @return [Boolean] whether the term has ended, because the election's lock was lost or released. A term also ends
@@ -34,6 +34,7 @@ module Portalock
     # @return [Boolean] whether the term is over
     def wait(timeout = nil)
       deadline = now + timeout if timeout
+      @has_fibers = true if Fiber.current_scheduler
       @mutex.synchronize do
         until over?
           left = deadline && (deadline - now)
@@ -48,9 +49,15 @@ module Portalock
     # @return [String]
     def inspect = "#<#{self.class} #{@lock.name.inspect}>"
 
-    # Wakes the threads in {#wait}, so that they check again whether the lock is held.
+    # Wakes the threads in {#wait}, so that they check again whether the lock is held. A signal handler may call this.
     # @api private
-    def wake = @mutex.synchronize { @ended.broadcast }
+    def wake
+      Thread.handle_interrupt(UNINTERRUPTED) do
+        needs_mutex? ? TrapContext.outside { @mutex.synchronize { @ended.broadcast } } : @ended.broadcast
+      rescue ThreadError
+        @ended.broadcast # A signal handler's release has to work even if no thread can start.
+      end
+    end
 
     # Ends the term, because the program was told that the lock is not held. If the process has only stalled, the server
     # may confirm the hold again. But the program may have stopped leading by then, so the term stays over. A signal
@@ -62,6 +69,11 @@ module Portalock
     end
 
     private
+
+    # Returns whether {#wake} needs a mutex, for which a signal handler has to start a thread. Only a waiter that is
+    # between its check and its sleep can miss a broadcast, and that waiter has @mutex. Besides, a fiber scheduler may
+    # lock a mutex of its own to wake a fiber.
+    def needs_mutex? = @mutex.locked? || @has_fibers
 
     # If a fiber's wait is interrupted, Ruby 3.1 does not lock the mutex again. The end of Mutex#synchronize would then
     # replace the fiber's exception with a ThreadError.
