@@ -70,6 +70,25 @@ class JobLimitsTest < PortalockTest
     assert_match(/no option ttl\b.*hold_at_most/, assert_raises(ArgumentError) { active(:test, ttl: 60) }.message)
   end
 
+  def test_the_gem_hides_no_constant_of_the_application_in_a_job_class
+    [active(:test), plain].flat_map { |job| [job.singleton_class, job.new.singleton_class] }.each do |scope|
+      mixins = scope.ancestors.grep_v(Class).select { |mixin| mixin.name&.start_with?("Portalock::") }
+      # Active Job's own modules have a constant ClassMethods too.
+      assert_empty mixins.flat_map(&:constants) - [:ClassMethods]
+    end
+  end
+
+  def test_the_modules_for_jobs_keep_their_constants_and_can_be_mixed_in_by_hand
+    %w[SidekiqLimit::Job SidekiqLimit::Inline SidekiqLimit::Making ActiveJobLimit::ClassMethods
+       ActiveJobLimit::AsDelivered].each { |name| assert_kind_of Module, Portalock.const_get(name) }
+    [Class.new.extend(Portalock::SidekiqLimit), Class.new { singleton_class.include(Portalock::SidekiqLimit) },
+     Class.new(ActiveJob::Base).include(Portalock::ActiveJobLimit)].each do |job|
+      job.portalock_limit
+      assert_equal 1, job.new.portalock_job_limits.size
+    end
+    assert_operator ActiveJob::Base, :<, Portalock::ActiveJobLimit
+  end
+
   def test_an_interrupted_job_leaves_no_other_waiting_for_a_mutex
     [Portalock::JobTests, Portalock::RunningJobs, Portalock::ParkingWatch, Portalock::UnservedQueues,
      Portalock::SilentLines.new].each { |owner| assert_passes_wake_up_on owner.instance_variable_get(:@mutex) }

@@ -51,12 +51,10 @@ module Portalock
       end
     end
 
-    # Extends the object of a job that is put off, and so wraps the application's own +serialize+, even a prepended one.
-    # From inside that method, the delivered tenant would be overwritten, or the arguments encrypted a second time.
+    # Lets programs refer to ActiveJobLimit::AsDelivered. A real constant in this module would hide the application's
+    # constant of that name in every job class.
     # @api private
-    module AsDelivered
-      def serialize = @portalock_execution.data_to_store { super }
-    end
+    def self.const_missing(name) = name == :AsDelivered ? ActiveJobExecution::AsDelivered : super
 
     # @return [Lock, JobLocks, nil] the lock that the job holds for its limit while it runs; with several locks, one
     #   object for all of them
@@ -99,6 +97,12 @@ module Portalock
   # @api private
   class ActiveJobExecution
     include Opaque
+
+    # Extends the object of a job that is put off, and so wraps the application's own +serialize+, even a prepended one.
+    # From inside that method, the delivered tenant would be overwritten, or the arguments encrypted a second time.
+    module AsDelivered
+      def serialize = @portalock_execution.data_to_store { super }
+    end
 
     # @param delivered [DeliveredData, nil] nil if no queue has delivered the job
     def initialize(job, delivered)
@@ -187,7 +191,7 @@ module Portalock
     def enqueue(seconds)
       @job.executions -= 1
       @returning = !@delivered.nil?
-      @job.extend(ActiveJobLimit::AsDelivered) if @returning
+      @job.extend(AsDelivered) if @returning
       enqueued = @job.enqueue(wait: seconds)
     ensure
       @job.executions += 1

@@ -9,8 +9,26 @@ require_relative "jobs/parking"
 require_relative "jobs/reparking"
 
 module Portalock
-  # Limits the concurrency of plain jobs of Sidekiq. This file adds this module to all job classes, and adds the
-  # middleware to the server.
+  # The class methods that this file adds to all job classes of Sidekiq. This module must have no constants, because
+  # they would hide the application's own inside <tt>class << self</tt>.
+  module SidekiqClassMethods
+    # Adds a limit for the jobs of this class and its subclasses. The options are those of {JobLimit#initialize}.
+    def portalock_limit(**options)
+      limit = JobLimit.new(**options)
+      own = (@portalock_own_limits ||= [])
+      before = self < SidekiqLimit::Job ? allocate.portalock_job_limits : []
+      limits = JobLimit.add(limit, before - own, own, self)
+      remove_method(:portalock_job_limits) if own.any?
+      own << limit
+      include SidekiqLimit::Job
+      extend SidekiqLimit::Making
+      # The limits cannot go into sidekiq_options: Sidekiq stores those as JSON with each job, and a key may be a proc.
+      define_method(:portalock_job_limits) { limits }
+    end
+  end
+
+  # Limits the concurrency of plain jobs of Sidekiq. This file adds {SidekiqClassMethods#portalock_limit} to all job
+  # classes, and adds the middleware to the server.
   #
   # A job that its limit does not let run yet is usually *put off*: parked or enqueued again, to run later. A *parked*
   # job waits in Sidekiq's schedule until its limit lets it run.
@@ -21,6 +39,8 @@ module Portalock
   #     portalock_limit to: 2, key: ->(account_id) { account_id }
   #   end
   module SidekiqLimit
+    include SidekiqClassMethods
+
     # The instance methods of a job class that has a limit.
     module Job
       # @return [Lock, JobLocks, nil] the lock that the job holds for its limit while it runs; with several locks, one
@@ -65,20 +85,6 @@ module Portalock
     # @api private
     module Making
       def new(...) = super(...).extend(Inline)
-    end
-
-    # Adds a limit for the jobs of this class and its subclasses. The options are those of {JobLimit#initialize}.
-    def portalock_limit(**options)
-      limit = JobLimit.new(**options)
-      own = (@portalock_own_limits ||= [])
-      before = self < Job ? allocate.portalock_job_limits : []
-      limits = JobLimit.add(limit, before - own, own, self)
-      remove_method(:portalock_job_limits) if own.any?
-      own << limit
-      include Job
-      extend Making
-      # The limits cannot go into sidekiq_options: Sidekiq stores those as JSON with each job, and a key may be a proc.
-      define_method(:portalock_job_limits) { limits }
     end
   end
 
@@ -181,7 +187,7 @@ module Portalock
   end
 end
 
-Sidekiq::Worker::ClassMethods.include(Portalock::SidekiqLimit)
+Sidekiq::Worker::ClassMethods.include(Portalock::SidekiqClassMethods)
 Sidekiq.configure_server do |config|
   config.server_middleware { |chain| chain.add(Portalock::SidekiqMiddleware) }
   config.client_middleware { |chain| chain.prepend(Portalock::Reparking) }
