@@ -219,6 +219,11 @@ fn interrupted_and_retried_jobs_keep_their_turns() {
 }
 
 #[test]
+fn an_error_that_postpones_jobs_for_ever_reaches_the_error_handlers() {
+    passes("test_job_reports.rb");
+}
+
+#[test]
 fn a_rails_application_loses_no_update() {
     passes("test_job_records.rb");
 }

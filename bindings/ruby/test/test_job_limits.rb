@@ -3,6 +3,7 @@
 require_relative "helper"
 require "date"
 require "logger"
+require "minitest/mock"
 require "sidekiq"
 require "active_job"
 require "active_support/time"
@@ -199,6 +200,32 @@ class JobLimitsTest < PortalockTest
     ENV["RAILS_ENV"] = "test"
     job.perform_now(3)
     assert_equal [[3, true]], Pages.done
+  end
+
+  def test_rails_learns_of_a_refused_login_once_a_minute_and_its_reporter_cannot_fail_the_job
+    use("#{server.url}?user=nobody&pass=wrong")
+    job = active(:test)
+    reports = []
+    reporter = Object.new
+    reporter.define_singleton_method(:report) do |error, **|
+      reports << [error.class, job.queue_adapter.enqueued_jobs.size]
+      raise "the error tracker is down"
+    end
+    deliver = proc { ActiveJob::Base.execute(job.new(3).serialize) }
+    deliver.call # Without Rails, the job is only postponed.
+    with_rails(error: reporter) do
+      2.times { deliver.call }
+      clock = Process.method(:clock_gettime)
+      Process.stub(:clock_gettime, ->(*arguments) { clock.call(*arguments) + 60 }, &deliver)
+    end
+    assert_equal [[Portalock::AuthError, 2], [Portalock::AuthError, 4]], reports
+  end
+
+  def with_rails(error:)
+    Object.const_set(:Rails, Struct.new(:error).new(error))
+    yield
+  ensure
+    Object.send(:remove_const, :Rails)
   end
 
   def test_a_symbol_as_key_is_a_constant_and_gets_a_warning

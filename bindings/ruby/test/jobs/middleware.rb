@@ -85,6 +85,32 @@ module Middleware
       Sidekiq.configure_server { |config| config.client_middleware { |chain| chain.add(Batch) } }
     end
 
+    # Records each error, and then raises an exception that Sidekiq does not rescue. The gem's handler runs before it.
+    def broken_error_handler
+      handler = lambda do |error, *|
+        note("reported", "Job-0", error.class, Sidekiq::ScheduledSet.new.size)
+        raise NotImplementedError
+      end
+      Sidekiq.configure_server { |config| config.on(:startup) { config.error_handlers << handler } }
+    end
+
+    # Corrects the URL of the lock server at the first error, as an operator would.
+    def repairing_error_handler
+      handler = ->(*) { Portalock.configure { |config| config.url = ENV.fetch("REDIS_URL") } }
+      Sidekiq.configure_server { |config| config.error_handlers << handler }
+    end
+
+    # Returns only when one of three parked jobs has been chosen to run next. The gem's handler runs after it.
+    def slow_error_handler
+      handler = ->(*) { sleep 0.01 until Sidekiq::ScheduledSet.new.size < 3 }
+      Sidekiq.configure_server { |config| config.error_handlers << handler }
+    end
+
+    def no_watch = Portalock::ParkingWatch.define_singleton_method(:start) { nil }
+
+    # Keeps postponed jobs in the schedule, even when they are due.
+    def frozen_schedule = Sidekiq::Scheduled::Poller.define_method(:enqueue) { nil }
+
     def server(&block) = Sidekiq.configure_server { |config| config.server_middleware(&block) }
   end
 end

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require_relative "../job_limit"
+require_relative "error_report"
 require_relative "job_locks"
 require_relative "job_tests"
 require_relative "kept_period"
@@ -9,8 +10,9 @@ require_relative "period_wait"
 
 module Portalock
   # One execution of a job with limits. The job either gets a place under each limit and runs, or is *put off* (parked
-  # or enqueued again, to run later), or is discarded. If it cannot be put off, it tries again in its thread. An error
-  # that a later try cannot mend is raised, and so is an outage of the lock server if a caller waits for the job.
+  # or enqueued again, to run later), or is discarded. If it cannot be put off, it tries again in its thread. A job
+  # that cannot use the lock server is put off too (see {ErrorReport}), unless a caller waits for it. In that case the
+  # error is raised, as is any other error that a later try cannot mend.
   #
   # {JobLimit} and {Parking} define the terms.
   #
@@ -236,6 +238,7 @@ module Portalock
       log_put_off(error)
       seconds = place.limit.delay * rand(1..1.25)
       if (parks && @job.parking&.park(place, error)) || enqueue(place, seconds, &holders)
+        report(error)
         @job.exit_unfinished
         return true
       end
@@ -245,6 +248,8 @@ module Portalock
       sleep(@job.at_once? && @tested ? [seconds, 0.05].min : seconds)
       false
     end
+
+    def report(error) = @job.parking ? ErrorReport.to_sidekiq(error) : ErrorReport.to_rails(error)
 
     def log_put_off(error)
       expected = error.is_a?(Busy) && !@job.awaited?

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require_relative "../relaying_mutex"
+require_relative "error_report"
 require_relative "silent_lines"
 require_relative "unserved_queues"
 require_relative "vacancy"
@@ -128,6 +129,8 @@ module Portalock
         raise
       rescue Error => e
         @probes_from = now + PATIENCE if e.retryable? || e.is_a?(ConnectionError)
+        # New jobs are parked behind the others without asking the lock server, so they would not report this error.
+        ErrorReport.to_sidekiq(e)
         report(e)
       end
 
