@@ -2215,7 +2215,8 @@ void pl_holders_free(struct pl_holders *holders);
  * @param killed      receives the number of connections that were ended; may be `NULL`
  * @param error       receives the error; may be `NULL`
  * @retval PL_OK       all members answered, or the silent ones were ended
- * @retval PL_UNCLEAR  a silent member has more than a minute, or the call's own messages do not come back
+ * @retval PL_UNCLEAR  a silent member has more than a minute and more than `timeout_ms`, or the call's own
+ *                     messages do not come back
  * @retval PL_DENIED   the user has no permission to list or to end connections
  * @retval PL_INVALID  an argument is not valid
  * @retval PL_FORKED   a parent of this process made the client

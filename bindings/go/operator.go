@@ -91,9 +91,10 @@ func (l Listing) clone() Listing {
 //
 // It fails with [ErrDenied] if the user may not list or end connections, with [ErrUnsupported] if the holder uses
 // Python's portalocker, and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about
-// 4.4 s to confirm. For a semaphore it fails with [ErrInvalid], and the message names the locks of the single permits,
-// which can be evicted. Evict also fails as [Client.Holders] does, for example if the server cannot be used. An
-// eviction that has begun goes on after ctx is cancelled.
+// 4.4 s to confirm. If a holder does not answer and its session timeout plus grace period exceed a minute, nine tenths
+// of the time until the deadline have to cover them. For a semaphore it fails with [ErrInvalid], and the message names
+// the locks of the single permits, which can be evicted. Evict also fails as [Client.Holders] does, for example if the
+// server cannot be used. An eviction that has begun goes on after ctx is cancelled.
 func (c *Client) Evict(ctx context.Context, name string) (int, error) {
 	defer runtime.KeepAlive(c)
 	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) (int, error) {
