@@ -126,6 +126,15 @@ class TrapsTest < PortalockTest
     end
   end
 
+  # A fiber scheduler may lock a mutex to wake a fiber.
+  def test_a_release_works_even_if_the_leader_cannot_be_woken
+    assert_raises(Portalock::NotHeld) do
+      @client.campaign(lock_name) do |term|
+        term.instance_variable_get(:@ended).stub(:broadcast, -> { Mutex.new.lock }) { trapped { term.hold.release } }
+      end
+    end
+  end
+
   def test_a_release_wakes_a_leader_that_is_about_to_sleep
     assert_raises(Portalock::NotHeld) do
       @client.campaign(lock_name) do |term|

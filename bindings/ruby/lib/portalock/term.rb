@@ -57,6 +57,8 @@ module Portalock
       rescue ThreadError
         @ended.broadcast # A signal handler's release has to work even if no thread can start.
       end
+    rescue ThreadError
+      nil # Without a thread, a signal handler cannot wake a fiber whose scheduler needs a mutex.
     end
 
     # Ends the term, because the program was told that the lock is not held. If the process has only stalled, the server
