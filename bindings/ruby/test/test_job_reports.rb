@@ -23,6 +23,15 @@ class JobReportsTest < JobsCase
     end
   end
 
+  # A job that still counted as running would be enqueued a second time at a shutdown.
+  def test_a_handler_that_hangs_does_not_keep_the_job_running
+    push("SinglePlainJob", 1)
+    worker("a", refused_url, MIDDLEWARE: "hanging_error_handler frozen_schedule", THREADS: 1)
+    eventually("a report") { reports.any? }
+    push("SinglePlainJob", 2)
+    await_count(2, "postponed") { server.run("ZCARD", "schedule") }
+  end
+
   def test_an_outage_is_not_reported
     worker("a", "unix:///nonexistent/redis.sock", MIDDLEWARE: "broken_error_handler")
     enqueue("Discarded", "a", 1)

@@ -106,6 +106,15 @@ module Middleware
       Sidekiq.configure_server { |config| config.error_handlers << handler }
     end
 
+    # Never returns, like a handler whose error tracker does not answer.
+    def hanging_error_handler
+      handler = lambda do |error, *|
+        note("reported", "Job-0", error.class)
+        sleep
+      end
+      Sidekiq.configure_server { |config| config.error_handlers << handler }
+    end
+
     def no_watch = Portalock::ParkingWatch.define_singleton_method(:start) { nil }
 
     # Keeps postponed jobs in the schedule, even when they are due.

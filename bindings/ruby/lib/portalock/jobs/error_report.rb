@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
+require_relative "../background"
 require_relative "../relaying_mutex"
-require_relative "overrun"
 
 module Portalock
   # Reports an error that keeps jobs from their locks and that no retry can fix, such as a wrong password. Those jobs
@@ -17,6 +17,7 @@ module Portalock
 
     @mutex = RelayingMutex.new
     @due_at = -Float::INFINITY
+    @reporter = nil
 
     class << self
       # Passes the error to Sidekiq's error handlers.
@@ -31,18 +32,26 @@ module Portalock
 
       private
 
-      # Rescues whatever a handler raises. The job is stored already, so a failure would make its queue run it twice.
-      def report(error)
-        yield if error.is_a?(ConnectionError) && !error.retryable? && claim_interval
-      rescue SignalException, SystemExit, Overrun
-        raise # These are meant to end the process, or a job that runs this job inline.
-      rescue Exception => e # rubocop:disable Lint/RescueException
-        Log.write(:warn, "an error handler has failed: #{e.class}: #{e.message}", :error_handler)
+      # Runs the handlers on a thread of their own. The job is stored already, so its queue would run it twice if a
+      # handler made it fail, or kept it running until a shutdown.
+      def report(error, &handlers)
+        return unless error.is_a?(ConnectionError) && !error.retryable?
+
+        now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+        @mutex.synchronize do
+          next if now < @due_at || @reporter&.alive?
+
+          @reporter = Background.start("error report") { call_safely(handlers) }
+          @due_at = now + INTERVAL
+        end
+      rescue ThreadError
+        nil # No thread can start at present. The next job that meets the error tries again.
       end
 
-      def claim_interval
-        now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
-        @mutex.synchronize { @due_at = now + INTERVAL if now >= @due_at }
+      def call_safely(handlers)
+        handlers.call
+      rescue Exception => e # rubocop:disable Lint/RescueException
+        Log.write(:warn, "an error handler has failed: #{e.class}: #{e.message}", :error_handler)
       end
 
       # Returns the object that has +handle_exception+: in Sidekiq 7 and later, in 6.5, and in earlier versions.
