@@ -45,6 +45,11 @@ impl<T: Copy + Ord + Add<Duration, Output = T>> ReplyTimer<T> {
         Some(usual_end.max(passed_at + reply.limit / 2))
     }
 
+    /// Returns the reply's checkpoint, unless the process has passed it.
+    pub(crate) fn checkpoint_ahead(&self, reply: AwaitedReply<T>) -> Option<T> {
+        self.end(reply).is_none().then(|| reply.checkpoint())
+    }
+
     /// Returns when [`poll`](Self::poll) has to be called next.
     pub(crate) fn next_timer(&self, reply: AwaitedReply<T>) -> T {
         self.end(reply).unwrap_or_else(|| reply.checkpoint())
@@ -52,7 +57,7 @@ impl<T: Copy + Ord + Add<Duration, Output = T>> ReplyTimer<T> {
 
     /// Notes that the process is running. Returns `true` if the reply is too late.
     pub(crate) fn poll(&mut self, reply: AwaitedReply<T>, now: T) -> bool {
-        if self.end(reply).is_none() && now >= reply.checkpoint() {
+        if self.checkpoint_ahead(reply).is_some_and(|at| now >= at) {
             self.passed_at = Some(now);
         }
         self.end(reply).is_some_and(|end| now >= end)

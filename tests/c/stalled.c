@@ -1,8 +1,10 @@
 /* Pretends that the process stalls after the library has started a timer, and before it has sent what the timer is for.
  * The server is healthy but distant, so its reply cannot arrive before the library looks at that timer. */
 #include "stress.h"
-#include <sys/socket.h>
 #include <sys/syscall.h>
+
+/* glibc's own declaration of `connect` has a union that ISO C does not allow, so its header is not included. */
+struct sockaddr;
 
 static atomic_long stalled_s;
 /* The stall comes at the next call of `connect`, or when this many calls of `send` have counted down to zero. */
@@ -25,7 +27,7 @@ ssize_t send(int socket, const void *bytes, size_t size, int flags)
     return syscall(SYS_sendto, socket, bytes, size, flags, NULL, 0);
 }
 
-int connect(int socket, const struct sockaddr *address, socklen_t size)
+int connect(int socket, const struct sockaddr *address, unsigned size)
 {
     /* A longer stall would use up the limit of the try. */
     if (atomic_exchange(&stalls_at_connect, false))

@@ -6,7 +6,7 @@ use portalock::{Client, ClientOptions, Lock, Wait};
 
 use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::{Server, wait_until};
-use crate::{LONG, lock, ms};
+use crate::{LONG, lock, ms, seldom_checked_lock};
 
 /// Locks that have filled the pool of their client. No timeout ends its connections.
 fn used_locks(proxy: &Proxy, is_shared: bool) -> Vec<Lock> {
@@ -27,6 +27,22 @@ fn used_locks(proxy: &Proxy, is_shared: bool) -> Vec<Lock> {
     }
     client.flush(LONG).unwrap();
     locks
+}
+
+/// While the lock is held, only its session timeout limits the wait for a reply.
+#[test]
+fn a_connection_that_went_silent_during_a_hold_ends_at_the_release() {
+    let server = Server::start();
+    let proxy = Proxy::before(server.port());
+    let mut options = ClientOptions::new();
+    options.shared_connection(true).connect_timeout(ms(4_000)).unwrap();
+    let client = Client::new(&proxy.url(), options).unwrap();
+    let [held, other] = ["held", "other"].map(|name| seldom_checked_lock(&client, name));
+    held.acquire(Wait::For(LONG)).unwrap();
+    proxy.silence_open_connections();
+    held.verify(ms(6_000)).unwrap_err();
+    held.release_nowait().unwrap();
+    other.acquire(Wait::Once).unwrap();
 }
 
 #[test]
