@@ -1,5 +1,7 @@
 //! The pause of a new master shows itself in each view, and `evict` ends one that is stored.
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 
 use crate::portalock;
@@ -60,6 +62,22 @@ fn once_per_waits_through_a_pause_and_then_runs_the_job_on_one_host() {
         assert!(hosts.iter().all(|ended| ended.code() == 0), "{hosts:?}");
         assert_eq!(hosts.map(|ended| ended.out).concat(), "ran\n");
     }
+}
+
+/// A run that kept waiting could outlast the period, and repeat the job.
+#[test]
+fn once_per_does_not_wait_through_a_pause_if_it_finds_a_holder_or_a_period() {
+    let server = Server::start();
+    assert_eq!(run(&server, "run --once-per 1h done true").code(), 0);
+    let _holder = start(&server, "run running sleep 600");
+    assert!(wait_until(LONG, || server.members("running") == 1));
+    let begun = Instant::now();
+    let late = ["done", "running"]
+        .map(|name| start(&server, &format!("{LENGTHY} --once-per 40 {name} echo ran")));
+    for ended in late.map(Running::wait) {
+        assert_eq!(ended.out, "", "{ended:?}");
+    }
+    assert!(begun.elapsed() < Duration::from_secs(20), "the wait was extended to its limit");
 }
 
 /// Each of these runs would otherwise wait for an hour.

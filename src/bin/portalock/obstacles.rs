@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Holder, Member, Mode, Pause, Period, Shape, Status};
+use portalock::{Client, Error, Holder, Member, Mode, Pause, Period, Shape, State, Status};
 
 use crate::arguments::Run;
 use crate::member;
@@ -32,6 +32,8 @@ pub struct Obstacles {
     /// The period that decides how long the run waits. For a semaphore this is the period that ends
     /// first, because one free permit is enough. Otherwise it is the period that ends last.
     pub period: Option<Blocking>,
+    /// Whether one of the locks has a holder or a period that conflicts with the run.
+    pub is_taken: bool,
 }
 
 /// A period that keeps the run out.
@@ -100,6 +102,7 @@ impl Wanted {
         let _close = CloseOnDrop(client);
         let until = Instant::now() + patience;
         let (mut members, mut periods) = (Vec::new(), Vec::new());
+        let mut is_held = false;
         for (name, wants) in &self.locks {
             let Some(left) = until.checked_duration_since(Instant::now()) else { break };
             let found = client.members_of(name, self.shape, left);
@@ -113,12 +116,13 @@ impl Wanted {
                     holder: one.holder.clone(),
                 })
             }));
+            is_held |= found.iter().filter(excludes).any(|one| one.holder.state == State::Held);
             members.extend(found);
         }
         periods.sort_by_key(|one| one.period.ends_ms);
         let period =
             if self.shape != Shape::Lock { periods.into_iter().next() } else { periods.pop() };
-        Ok(Obstacles { members, period })
+        Ok(Obstacles { members, is_taken: is_held || period.is_some(), period })
     }
 }
 

@@ -55,14 +55,14 @@ pub fn shorten(left: Duration) {
         heard.ends.map(|ends| Instant::now().checked_add(left).map_or(ends, |it| it.min(ends)));
 }
 
-/// Whether the library has reported a pause, which may be over by now.
-pub fn was_reported() -> bool {
-    heard().at.is_some()
-}
-
 /// What is left of the pause, if there is one.
 pub fn left() -> Option<Duration> {
-    heard().ends?.checked_duration_since(Instant::now())
+    left_with(Duration::ZERO)
+}
+
+/// Like [`left`], as if the pause were longer by `extra`.
+pub fn left_with(extra: Duration) -> Option<Duration> {
+    heard().ends?.checked_add(extra)?.checked_duration_since(Instant::now())
 }
 
 /// What is left of the pause, but only at the first call after its report, so that the user is told

@@ -32,6 +32,10 @@ const PING_LIMIT: Duration = Duration::from_secs(2);
 /// How long a run that has not got the lock may ask the server for the reason: a pause, and for a
 /// person a period.
 const LOOK_LIMIT: Duration = Duration::from_millis(500);
+/// How long the server has to show that only a recovery pause blocks the lock.
+const PAUSE_LOOK_LIMIT: Duration = Duration::from_secs(2);
+/// How long an extended wait goes on after the end of the recovery pause, for the grant.
+const AFTER_PAUSE: Duration = Duration::from_secs(1);
 /// How long to wait for the server to confirm that this run has left the queue, before a signal
 /// such as Ctrl-Z stops it.
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
@@ -90,7 +94,6 @@ fn acquire(
         live,
         faults: Faults::new(),
         begun,
-        extended_until: None,
         was_reached: arguments.campaign,
         signal: None,
         stop: None,
@@ -211,8 +214,6 @@ struct Waiting<'a> {
     live: Live<'a>,
     faults: Faults,
     begun: Instant,
-    /// When to cancel the acquire that extends the wait during a recovery pause.
-    extended_until: Option<Instant>,
     /// Whether the server has answered since the start. If it never has, a wait without a limit
     /// gives up. With `--campaign` this starts as `true`, so that the run keeps waiting for the
     /// server.
@@ -232,12 +233,8 @@ impl Waiting<'_> {
         loop {
             searches.poll(self.client, self.arguments);
             self.tell_lasting_fault();
-            if self.extended_until.take_if(|at| *at <= Instant::now()).is_some() {
-                self.lock.cancel();
-            }
             let due = searches.next.min(self.faults.next);
-            let timers = self.live.next_drawing().into_iter().chain(self.extended_until);
-            let until = timers.fold(due, Instant::min);
+            let until = self.live.next_drawing().map_or(due, |at| at.min(due));
             match inbox.next(Some(until)) {
                 Some(News::Acquired(outcome)) => {
                     let outcome = self.stop_if_asked(outcome, inbox);
@@ -261,9 +258,8 @@ impl Waiting<'_> {
     }
 
     /// Handles the outcome of an acquire. If it was cancelled for a signal such as Ctrl-Z, stops
-    /// the process, and begins a new acquire when the process is continued. A new acquire also
-    /// follows the end of an extension, so that the run can report what blocks the lock by then.
-    /// Returns the outcome of the wait, or `None` if the wait goes on.
+    /// the process, and begins a new acquire when the process is continued. Returns the outcome of
+    /// the wait, or `None` if the wait goes on.
     fn stop_if_asked(
         &mut self,
         outcome: Result<(), Error>,
@@ -297,26 +293,31 @@ impl Waiting<'_> {
             // the new password file, and not fail at once.
             self.lock.note_lost_term();
         }
-        self.extended_until = None;
         self.begin_again(patience(self.arguments, self.begun.elapsed()))
     }
 
-    /// Extends the wait that `--once-per` implies, if a recovery pause has outlasted it. Otherwise
-    /// no host would run the job. A try waits through the pause, and ends as soon as it finds a
-    /// holder or a period. Returns the outcome of the wait, or `None` if the wait goes on.
-    fn extend_for_pause(&mut self, outcome: Result<(), Error>) -> Option<Result<(), Error>> {
-        // The error is a plain timeout if the pause has only just ended.
-        let may_be_pause =
-            |error: &Error| matches!(error.status(), Status::Server | Status::Timeout);
-        let is_paused = deferral::was_reported() && outcome.as_ref().is_err_and(may_be_pause);
-        let goes_on = self.signal.is_none() && self.failure.is_none();
-        match self.arguments.limit_in_pause().filter(|limit| self.begun.elapsed() < *limit) {
-            Some(limit) if is_paused && goes_on && self.extended_until.is_none() => {
-                self.extended_until = Some(self.begun + limit);
-                self.begin_again(Wait::Once)
-            }
-            _ => Some(outcome),
+    /// Waits again if a recovery pause has outlasted the wait that `--once-per` implies. Otherwise
+    /// no host would run the job. Returns the outcome of the wait, or `None` if the wait goes on.
+    fn extend_for_pause(&self, outcome: Result<(), Error>) -> Option<Result<(), Error>> {
+        match outcome.as_ref().err().and_then(|error| self.extension_after(error)) {
+            Some(span) => self.begin_again(Wait::For(span)),
+            None => Some(outcome),
         }
+    }
+
+    /// How much longer to wait after this error. `None` unless only a recovery pause blocks the lock.
+    fn extension_after(&self, error: &Error) -> Option<Duration> {
+        let (usual, longest) = (self.arguments.limit()?, self.arguments.limit_in_pause()?);
+        let has_timed_out = matches!(error.status(), Status::Server | Status::Timeout)
+            && self.signal.is_none()
+            && self.failure.is_none();
+        let pause = deferral::left_with(AFTER_PAUSE).filter(|_| has_timed_out)?;
+        // During a pause, the acquire reports neither holders nor periods. A run that outlasted one
+        // of them would repeat the job. So ask as an observer, and again after each usual wait.
+        let found = Wanted::of(self.arguments).ask_for_obstacles(self.client, PAUSE_LOOK_LIMIT);
+        let left = longest.checked_sub(self.begun.elapsed())?;
+        let span = usual.min(pause).min(left).max(Duration::from_millis(1));
+        found.is_ok_and(|found| !found.is_taken).then_some(span)
     }
 
     /// Begins another acquire. Returns its outcome if it ends at once.
