@@ -36,12 +36,13 @@ fn a_parameter_that_has_become_part_of_another_gets_one_warning() {
         let url = format!("{}?{query}", server.url());
         portalock(&server).args(&["--url", &url, "run", "x", "true"]).run()
     };
-    for query in ["prefix=a:?db=3", "prefix=a:\\u0026db=3;password=hunter2", "client_name=a;db=3"] {
+    for query in ["prefix=a:?db=3", "prefix=a:\\u0026db=3;password=hunter2", "client_name=a?db=3"] {
         let ended = run(query);
         assert_eq!((ended.code(), ended.err.lines().count()), (0, 1), "{ended:?}");
         assert!(ended.err.contains("parameter db") && !ended.err.contains("hunter2"), "{ended:?}");
     }
-    for query in ["prefix=a:&db=3", "prefix=a:%3Fdb=3", "prefix=a;tenant=3"] {
+    for query in ["prefix=a:&db=3", "prefix=a:%3Fdb=3", "prefix=a;tenant=3", "client_name=a;user=b"]
+    {
         assert_eq!(run(query).err, "", "{query}");
     }
 }

@@ -66,18 +66,20 @@ fn names() -> impl Iterator<Item = &'static str> {
 
 /// Finds a parameter that has become part of another one's value, because something other than `&`
 /// stands between them. `value` is still escaped, so that `%3F` can stand for an intended `?`.
-fn swallowed_parameter(value: &str) -> Option<&'static str> {
+fn swallowed_parameter(name: &str, value: &str) -> Option<&'static str> {
     let separated = value.replace("\\u0026", "?");
     let ignored = IGNORED.iter().chain(go_redis::IGNORED).chain(platforms::IGNORED).copied();
     let known: Vec<_> = names().chain(ignored).collect();
-    let mut pairs = separated.split(['?', ';']).skip(1).filter_map(|pair| pair.split_once('='));
+    // Other clients' values, such as that of `client_name`, may well be lists with a `;`.
+    let separators: &[char] = if name == "prefix" { &['?', ';'] } else { &['?'] };
+    let mut pairs = separated.split(separators).skip(1).filter_map(|pair| pair.split_once('='));
     pairs.find_map(|(name, _)| known.iter().copied().find(|its| *its == name))
 }
 
 /// Such a URL is valid, but its locks may not exclude those of clients with the intended URL. The
 /// warning leaves out the value, which may contain a password.
 fn warn_of_swallowed_parameter(name: &str, value: &str) {
-    if let Some(other) = swallowed_parameter(value) {
+    if let Some(other) = swallowed_parameter(name, value) {
         warn_once!(
             target: "portalock::setup",
             "the URL parameter {other} has no effect, because it is part of the value of {name}; \
@@ -273,7 +275,7 @@ mod tests {
             ("shop:?db", None),
             ("shop:%3Fdb=3", None),
         ] {
-            assert_eq!(swallowed_parameter(value), swallowed, "{value}");
+            assert_eq!(swallowed_parameter("prefix", value), swallowed, "{value}");
         }
     }
 
