@@ -63,9 +63,11 @@ fn check_announced_times(probes: &[SuspectProbe], allowed: Duration) -> Result<(
         return Ok(());
     }
     let seconds = longest.as_millis().div_ceil(1_000);
+    // Go passes on only nine tenths of the time until a context's deadline.
+    let advised = seconds * 10 / 9 + 2;
     let text = format!(
         "an unresponsive client may keep working for {seconds} s; to wait for that long and then \
-         disconnect it, pass a timeout of at least {seconds} s"
+         disconnect it, pass a timeout of {advised} s"
     );
     Err(Error::new(Status::Unclear, text))
 }

@@ -158,9 +158,9 @@ fn evict_removes_a_stalled_holder_with_long_timeouts_if_given_the_timeout_that_i
     stop(holder.pid());
     let ended = portalock(&server).args(&["evict", "--timeout", "1", "x"]).run();
     assert_eq!((ended.code(), server.members("x")), (2, 1), "{ended:?}");
-    assert!(ended.err.contains("at least 61 s"), "{ended:?}");
+    let advised = ended.err.split("a timeout of ").nth(1).and_then(|rest| rest.split(' ').next());
     let begun = std::time::Instant::now();
-    let evict = portalock(&server).args(&["evict", "--timeout", "61", "x"]).start();
+    let evict = portalock(&server).args(&["evict", "--timeout", advised.unwrap(), "x"]).start();
     assert!(wait_until(LONG * 4, || server.members("x") == 0));
     assert!(begun.elapsed().as_secs_f64() > 60.5, "the holder was reaped too early");
     assert_eq!(evict.wait().out, "reaped 1 silent\n");
