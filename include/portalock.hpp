@@ -113,13 +113,11 @@ __asm__(PORTALOCK_HIDE_GUARDS("N9portalock8lock_setE"));
 #endif
 /// @endcond
 
-// Qt, curses and PostgreSQL define macros with these names. The end of this header restores them.
+// Qt and curses define macros with these names. The end of this header restores them.
 #pragma push_macro("forever")
-#pragma push_macro("fprintf")
 #pragma push_macro("slots")
 #pragma push_macro("timeout")
 #undef forever
-#undef fprintf
 #undef slots
 #undef timeout
 
@@ -383,7 +381,8 @@ public:
             message += repeated.size();
         throw error(code_of(status_), message, retryable());
 #else
-        std::fprintf(stderr, "portalock: %s (%s)\n", message, pl_status_name(status_));
+        // The parentheses keep PostgreSQL's macro of this name from applying.
+        (std::fprintf)(stderr, "portalock: %s (%s)\n", message, pl_status_name(status_));
         std::terminate();
 #endif
     }
@@ -2233,9 +2232,10 @@ public:
     /// Returns the name of the lock's connection, as CLIENT LIST shows it. Empty if there is none.
     [[PORTALOCK_ABI]] std::string client_name() const
     {
-        char text[4096];
-        detail::outcome told = detail::ask(pl_lock_client_name, native_handle(), text, sizeof text);
-        return told.ok() ? text : std::string();
+        std::string text(4096, '\0');
+        detail::outcome told =
+            detail::ask(pl_lock_client_name, native_handle(), text.data(), text.size());
+        return told.ok() ? text.c_str() : "";
     }
 
     /// Stores a pointer for the application. event::data() returns it.
@@ -3563,7 +3563,6 @@ inline std::string_view version() noexcept { return pl_version(); }
 } // namespace portalock
 
 #pragma pop_macro("forever")
-#pragma pop_macro("fprintf")
 #pragma pop_macro("slots")
 #pragma pop_macro("timeout")
 

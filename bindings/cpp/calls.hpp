@@ -82,7 +82,8 @@ public:
             message += repeated.size();
         throw error(code_of(status_), message, retryable());
 #else
-        std::fprintf(stderr, "portalock: %s (%s)\n", message, pl_status_name(status_));
+        // The parentheses keep PostgreSQL's macro of this name from applying.
+        (std::fprintf)(stderr, "portalock: %s (%s)\n", message, pl_status_name(status_));
         std::terminate();
 #endif
     }

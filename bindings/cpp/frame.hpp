@@ -113,13 +113,11 @@ __asm__(PORTALOCK_HIDE_GUARDS("N9portalock8lock_setE"));
 #endif
 /// @endcond
 
-// Qt, curses and PostgreSQL define macros with these names. The end of this header restores them.
+// Qt and curses define macros with these names. The end of this header restores them.
 #pragma push_macro("forever")
-#pragma push_macro("fprintf")
 #pragma push_macro("slots")
 #pragma push_macro("timeout")
 #undef forever
-#undef fprintf
 #undef slots
 #undef timeout
 
@@ -154,7 +152,6 @@ namespace portalock {
 } // namespace portalock
 
 #pragma pop_macro("forever")
-#pragma pop_macro("fprintf")
 #pragma pop_macro("slots")
 #pragma pop_macro("timeout")
 

@@ -496,9 +496,10 @@ public:
     /// Returns the name of the lock's connection, as CLIENT LIST shows it. Empty if there is none.
     [[PORTALOCK_ABI]] std::string client_name() const
     {
-        char text[4096];
-        detail::outcome told = detail::ask(pl_lock_client_name, native_handle(), text, sizeof text);
-        return told.ok() ? text : std::string();
+        std::string text(4096, '\0');
+        detail::outcome told =
+            detail::ask(pl_lock_client_name, native_handle(), text.data(), text.size());
+        return told.ok() ? text.c_str() : "";
     }
 
     /// Stores a pointer for the application. event::data() returns it.
