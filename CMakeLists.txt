@@ -144,6 +144,8 @@ if(NOT PORTALOCK_COMMAND AND NOT DEFINED PORTALOCK_LTO)
   set(probe "${CMAKE_CURRENT_BINARY_DIR}/CMakeFiles/portalock_probe")
   file(REMOVE_RECURSE "${probe}")
   file(WRITE "${probe}/empty.rs" "")
+  # A parent project may have made every failed command an error.
+  set(CMAKE_EXECUTE_PROCESS_COMMAND_ERROR_IS_FATAL NONE)
   execute_process(COMMAND "${PORTALOCK_RUSTC}" --crate-type lib --emit obj ${target_args} empty.rs
                   WORKING_DIRECTORY "${probe}" ERROR_QUIET)
   execute_process(COMMAND "${CMAKE_COMMAND}" "-DFROM=${probe}/empty.o" "-DTO=${probe}/empty.a" ${tools}
