@@ -88,7 +88,8 @@ fn scan_due_after_early_pings() -> Time {
     let mut bench = Bench::asking(Mode::Exclusive, 2);
     for number in 1..=30 {
         bench.now += Duration::from_millis(100);
-        bench.on(Input::Timer(Timer::Recheck));
+        bench.contender.recheck(bench.now);
+        bench.outputs();
         bench.run_ping(number, 2);
     }
     bench.contender.due(Timer::ReapScan).unwrap()
