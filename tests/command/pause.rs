@@ -70,14 +70,33 @@ fn once_per_does_not_wait_through_a_pause_if_it_finds_a_holder_or_a_period() {
     let server = Server::start();
     assert_eq!(run(&server, "run --once-per 1h done true").code(), 0);
     let _holder = start(&server, "run running sleep 600");
-    assert!(wait_until(LONG, || server.members("running") == 1));
+    let stalled = start(&server, "run --session-timeout 1h stalled sleep 600");
+    assert!(wait_until(LONG, || server.members("running") + server.members("stalled") == 2));
+    // The run cannot find out whether this lock of its set is held.
+    stalled.signal(libc::SIGSTOP);
     let begun = Instant::now();
-    let late = ["done", "running"]
+    let late = ["done", "running", "--with stalled free"]
         .map(|name| start(&server, &format!("{LENGTHY} --once-per 40 {name} echo ran")));
     for ended in late.map(Running::wait) {
         assert_eq!(ended.out, "", "{ended:?}");
     }
     assert!(begun.elapsed() < Duration::from_secs(20), "the wait was extended to its limit");
+}
+
+#[test]
+fn once_per_remembers_a_period_that_the_server_has_forgotten_in_a_restart() {
+    let mut server = settled();
+    assert_eq!(run(&server, "run --once-per 1h job true").code(), 0);
+    // The implied wait of 6 s ends during the pause, which would leave time for the job.
+    let mut late = portalock(&server).args(&Vec::from_iter(
+        "run --reconnect --session-timeout 10 --grace 0.2 --once-per 60 job echo ran".split(' '),
+    ));
+    late.command().env("PORTALOCK_LOG", "info");
+    let late = late.start();
+    late.await_err("a hold period keeps the lock taken");
+    server.kill();
+    server.restart();
+    assert_eq!(late.wait().out, "");
 }
 
 /// Each of these runs would otherwise wait for an hour.

@@ -32,8 +32,9 @@ pub struct Obstacles {
     /// The period that decides how long the run waits. For a semaphore this is the period that ends
     /// first, because one free permit is enough. Otherwise it is the period that ends last.
     pub period: Option<Blocking>,
-    /// Whether one of the locks has a holder or a period that conflicts with the run.
-    pub is_taken: bool,
+    /// Whether one of the locks has a holder or a period that conflicts with the run, or was left
+    /// out.
+    pub may_be_taken: bool,
 }
 
 /// A period that keeps the run out.
@@ -102,11 +103,14 @@ impl Wanted {
         let _close = CloseOnDrop(client);
         let until = Instant::now() + patience;
         let (mut members, mut periods) = (Vec::new(), Vec::new());
-        let mut is_held = false;
+        let mut not_held = 0;
         for (name, wants) in &self.locks {
             let Some(left) = until.checked_duration_since(Instant::now()) else { break };
             let found = client.members_of(name, self.shape, left);
-            let found = if self.count() > 1 { found.unwrap_or_default() } else { found? };
+            let found = match found {
+                Err(_) if self.count() > 1 => continue,
+                found => found?,
+            };
             let excludes =
                 |one: &&Member| *wants == Mode::Exclusive || one.holder.mode != Some(Mode::Shared);
             periods.extend(found.iter().filter(excludes).filter_map(|one| {
@@ -116,13 +120,15 @@ impl Wanted {
                     holder: one.holder.clone(),
                 })
             }));
-            is_held |= found.iter().filter(excludes).any(|one| one.holder.state == State::Held);
+            let is_held = found.iter().filter(excludes).any(|one| one.holder.state == State::Held);
+            not_held += usize::from(!is_held);
             members.extend(found);
         }
         periods.sort_by_key(|one| one.period.ends_ms);
         let period =
             if self.shape != Shape::Lock { periods.into_iter().next() } else { periods.pop() };
-        Ok(Obstacles { members, is_taken: is_held || period.is_some(), period })
+        let may_be_taken = not_held < self.count() || period.is_some();
+        Ok(Obstacles { members, period, may_be_taken })
     }
 }
 

@@ -1,11 +1,15 @@
-//! The unusual reasons for which an acquire waits: a new master's pause, or silent members.
+//! The reasons for which an acquire waits.
 
 use std::time::Duration;
 
-/// A reason for a wait, which the `portalock` command prints. It is not an `Event`, since programs
-/// expect no new kinds of those.
+/// A reason for a wait, which the `portalock` command acts on. It is not an `Event`, since
+/// programs expect no new kinds of those.
 #[derive(Clone, Copy, Debug)]
 pub enum WaitReason<'a> {
+    /// Another member or a period comes first.
+    Queued,
+    /// An attempt has failed, and the acquire tries again.
+    Trouble,
     /// A new master pauses for this time. A client reports each pause once.
     Pause(Duration),
     /// Members do not answer. An acquire reports that once for each of its locks.

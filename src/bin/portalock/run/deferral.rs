@@ -11,14 +11,30 @@ use crate::news::{News, Outbox};
 /// wrongly find that the pause is over.
 const SEEN_AFTER: Duration = Duration::from_secs(3);
 
-static KNOWN_PAUSE: Mutex<KnownPause> =
-    Mutex::new(KnownPause { at: None, ends: None, is_new: false, outbox: None });
+static KNOWN_PAUSE: Mutex<KnownPause> = Mutex::new(KnownPause {
+    at: None,
+    ends: None,
+    is_new: false,
+    before: Before::Nothing,
+    outbox: None,
+});
+
+/// What the acquire had found before it heard of a pause.
+#[derive(Clone, Copy, PartialEq)]
+enum Before {
+    Nothing,
+    /// Others came first. They may have been waiting for the same pause.
+    Queue,
+    /// Others came first, and then the connection failed. So the pause has begun only after that.
+    TakenLock,
+}
 
 struct KnownPause {
     at: Option<Instant>,
     ends: Option<Instant>,
     /// Whether the user has yet to be told.
     is_new: bool,
+    before: Before,
     outbox: Option<Outbox>,
 }
 
@@ -41,6 +57,28 @@ pub fn hear(left: Duration) {
     if let Some(outbox) = &heard.outbox {
         outbox.send(News::Paused);
     }
+}
+
+/// Records that the acquire waits for others.
+pub fn hear_of_queue() {
+    let mut heard = heard();
+    if heard.before == Before::Nothing {
+        heard.before = Before::Queue;
+    }
+}
+
+/// Records that an attempt of the acquire has failed.
+pub fn hear_of_trouble() {
+    let mut heard = heard();
+    if heard.before == Before::Queue && heard.at.is_none() {
+        heard.before = Before::TakenLock;
+    }
+}
+
+/// Whether the lock was taken before the outage that has led to the pause. The server may have
+/// forgotten that holder or period.
+pub fn was_taken_before() -> bool {
+    heard().before == Before::TakenLock
 }
 
 /// Shortens the remembered pause of a new master to `left`, the remaining time that an observer has

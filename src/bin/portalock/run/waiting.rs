@@ -63,6 +63,8 @@ pub fn wait_for_lock(
     tell_further_periods(arguments);
     silence::forget();
     lock.on_wait(|reason| match reason {
+        WaitReason::Queued => deferral::hear_of_queue(),
+        WaitReason::Trouble => deferral::hear_of_trouble(),
         WaitReason::Pause(left) => deferral::hear(left),
         WaitReason::Silence { channel, description } => silence::tell(channel, description),
     });
@@ -311,13 +313,14 @@ impl Waiting<'_> {
         let has_timed_out = matches!(error.status(), Status::Server | Status::Timeout)
             && self.signal.is_none()
             && self.failure.is_none();
-        let pause = deferral::left_with(AFTER_PAUSE).filter(|_| has_timed_out)?;
+        let pause = deferral::left_with(AFTER_PAUSE)
+            .filter(|_| has_timed_out && !deferral::was_taken_before())?;
         // During a pause, the acquire reports neither holders nor periods. A run that outlasted one
         // of them would repeat the job. So ask as an observer, and again after each usual wait.
         let found = Wanted::of(self.arguments).ask_for_obstacles(self.client, PAUSE_LOOK_LIMIT);
         let left = longest.checked_sub(self.begun.elapsed())?;
         let span = usual.min(pause).min(left).max(Duration::from_millis(1));
-        found.is_ok_and(|found| !found.is_taken).then_some(span)
+        found.is_ok_and(|found| !found.may_be_taken).then_some(span)
     }
 
     /// Begins another acquire. Returns its outcome if it ends at once.
