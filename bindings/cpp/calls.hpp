@@ -82,8 +82,10 @@ public:
             message += repeated.size();
         throw error(code_of(status_), message, retryable());
 #else
-        // The parentheses keep PostgreSQL's macro of this name from applying.
-        (std::fprintf)(stderr, "portalock: %s (%s)\n", message, pl_status_name(status_));
+        // This avoids std::fprintf, because PostgreSQL's headers define that name as a macro.
+        const char *const parts[] = {"portalock: ", message, " (", pl_status_name(status_), ")\n"};
+        for (const char *part : parts)
+            std::fputs(part, stderr);
         std::terminate();
 #endif
     }

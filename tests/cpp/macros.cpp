@@ -20,7 +20,7 @@
 #define OK (0)
 
 // PostgreSQL
-#define fprintf(...) pg_fprintf(__VA_ARGS__)
+#define fprintf pg_fprintf
 
 // X11
 #define Always 2
