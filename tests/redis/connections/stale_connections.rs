@@ -5,6 +5,7 @@ use std::time::Instant;
 use portalock::{Client, ClientOptions, Lock, Wait};
 
 use crate::support::proxy::{BOTH_WAYS, Proxy};
+use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, lock, ms, seldom_checked_lock};
 
@@ -42,7 +43,9 @@ fn a_connection_that_went_silent_during_a_hold_ends_at_the_release() {
     proxy.silence_open_connections();
     held.verify(ms(6_000)).unwrap_err();
     held.release_nowait().unwrap();
-    other.acquire(Wait::Once).unwrap();
+    let begun = Instant::now();
+    other.acquire(Wait::For(LONG)).unwrap();
+    assert!(begun.elapsed() < at_most(ms(1_000)), "{:?}", begun.elapsed());
 }
 
 #[test]
