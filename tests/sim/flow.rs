@@ -16,7 +16,8 @@ use crate::world::{Outcome, World};
 /// An acquire has its place after so many round trips: to connect, to log in, to join, to draw a
 /// ticket, and to enter the line.
 const ARRIVAL: f64 = 5.0;
-/// The most round trips for which the lock is free while an acquire waits.
+/// The most round trips for which the lock is free while an acquire waits. About one seed in 2,000
+/// exceeds this, because waiters keep giving up before they have answered the first one's ping.
 const IDLE: f64 = 10.0;
 
 /// Up to forty writers. Some are patient, and the others time out or are cancelled at any step.
@@ -64,11 +65,7 @@ fn impatient_line(dice: &mut Dice, faults: &[Fault]) -> Setup {
 }
 
 fn run_world(seed: u64, setup: Setup, dice: Dice) -> Outcome {
-    let mut world = World::new(setup, dice);
-    if repeated_seed() == Some(seed) {
-        world = world.traced(|line| println!("{line}"));
-    }
-    world.run()
+    World::new(setup, dice).traced_for(seed).run()
 }
 
 /// Returns by how many round trips an acquire was overtaken, and for how many the lock was free.

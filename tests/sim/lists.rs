@@ -77,7 +77,7 @@ fn runs(
 ) -> impl Iterator<Item = Outcome> {
     (1..=SEEDS).map(move |seed| {
         let mut dice = Dice::with_seed(seed);
-        World::new(Setup { lists, mutant, ..scenario(&mut dice) }, dice).run()
+        World::new(Setup { lists, mutant, ..scenario(&mut dice) }, dice).traced_for(seed).run()
     })
 }
 
@@ -132,6 +132,8 @@ fn few_of_the_processes_that_arrive_during_a_stall_fetch_a_full_list() {
 fn only_a_waiter_with_time_to_spare_puts_off_its_list_and_by_three_seconds_at_most() {
     fn waiter(dice: &mut Dice, wait: Wait, more: u64) -> Setup {
         let mut setup = silent_holder(dice, session(4 * SECOND, 500 * MS), 1, HELD, more);
+        // A holder that answers the first ping needs no list.
+        setup.planned[0].1 = Fault::Vanish;
         setup.actors[1].waits = [wait; 2];
         setup.actors[1].think = (MS, MS);
         setup.actors[1].session = setup.actors[0].session;

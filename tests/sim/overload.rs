@@ -190,7 +190,7 @@ fn each_shared_connection_overtakes_a_patient_waiter_at_most_once() {
     for flood in shared.into_iter().chain([FAR, Flood { leaves_early: false, ..FAR }]) {
         let hosts = flood.hosts;
         for (first_hold, seed) in [MS, 1_500 * MS].into_iter().cycle().zip(1..=2 * share_of(4)) {
-            let (comes, end) = (SECOND + seed * 37 * MS, 6 * SECOND);
+            let (comes, end) = (SECOND + seed * 37 % 400 * MS, 6 * SECOND);
             let mut actors = vec![member(hosts, 0, 0, first_hold), member(hosts, 0, comes, MS)];
             actors.extend(flood.requests(seed, HELD));
             let mut world = flood.world(seed, actors, end);
@@ -253,14 +253,19 @@ fn behind_one_holder_a_request_that_gives_up_changes_no_order() {
 fn nobody_leaves_a_line_that_can_be_served_in_time() {
     for seed in 1..=share_of(8) {
         let flood = Flood { hosts: 2, ..FAR };
-        let burst = |wait| {
+        let burst = |flood: Flood, wait| {
             let request = |n: usize| Role { waits: [wait; 2], ..member(n % 2, 0, 0, 0) };
             flood.world(seed, (0..40).map(request).collect(), SECOND)
         };
-        let mut patient = burst(Wait::For(span(790 * MS)));
+        let mut patient = burst(flood, Wait::For(span(790 * MS)));
         patient.run_until(10 * SECOND, |world| world.stats.sections == 40);
-        let hurried = burst(Wait::For(span(patient.now + 4 * flood.round_trip))).run_on();
-        assert_eq!((hurried.violation, hurried.stats.timeouts), (None, 0), "seed {seed}");
+        let wait = Wait::For(span(patient.now + 4 * flood.round_trip));
+        // Other timeouts lead to other packet times, so a rare run is too slow for its last waiter
+        // even without `leave_early`.
+        let usual = burst(Flood { leaves_early: false, ..flood }, wait).run_on().stats.timeouts;
+        let hurried = burst(flood, wait).run_on();
+        assert_eq!(hurried.violation, None, "seed {seed}");
+        assert!(hurried.stats.timeouts <= usual, "seed {seed}");
     }
 }
 

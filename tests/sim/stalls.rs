@@ -9,7 +9,6 @@ use crate::dice::Dice;
 use crate::effort::share_of;
 use crate::faults::Fault;
 use crate::setup::{Role, Setup};
-use crate::trace::repeated_seed;
 use crate::world::{Outcome, World};
 
 const SEEDS: u64 = 80;
@@ -40,11 +39,7 @@ fn stall_of_a_lone_process(seed: u64, mutant: Option<Mutant>) -> Outcome {
         mutant,
         ..setup
     };
-    let world = World::new(setup, dice);
-    match repeated_seed() {
-        Some(traced) if traced == seed => world.traced(|line| println!("{line}")).run(),
-        _ => world.run(),
-    }
+    World::new(setup, dice).traced_for(seed).run()
 }
 
 #[test]

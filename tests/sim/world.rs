@@ -19,6 +19,7 @@ use crate::network::{Network, Packet};
 use crate::node::Node;
 use crate::promise::Belief;
 use crate::setup::Setup;
+use crate::trace::repeated_seed;
 
 /// The time between two checks of the waiting acquires.
 const LOOK_EVERY: Moment = 250 * MS;
@@ -140,6 +141,11 @@ impl World {
     pub fn traced(mut self, trace: impl FnMut(String) + 'static) -> Self {
         self.trace = Some(Box::new(trace));
         self
+    }
+
+    /// Prints the trace if the user has asked for this seed.
+    pub fn traced_for(self, seed: u64) -> Self {
+        if repeated_seed() == Some(seed) { self.traced(|line| println!("{line}")) } else { self }
     }
 
     pub fn trace(&mut self, what: impl FnOnce() -> String) {

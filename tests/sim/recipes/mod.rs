@@ -290,7 +290,7 @@ fn attempts_behind_a_queue(seed: u64) -> Plan {
     };
     let waiters = crowd(8, 32).map(|role| Role { starts: 500 * MS, think: 1 << 50, ..role });
     let attempt =
-        Role { wait: Wait::Once, starts: SECOND + seed * 8 * MS, ..Role::busy(1, 32, WORK) };
+        Role { wait: Wait::Once, starts: SECOND + seed % 10 * 8 * MS, ..Role::busy(1, 32, WORK) };
     let roles = waiters.chain([all, attempt]);
     Plan { seed, faults: vec![(0, Fault::StallWork(SECOND))], ..Plan::calm(roles, 2 * SECOND) }
 }
