@@ -95,6 +95,8 @@ fn once_per_remembers_a_period_that_the_server_has_forgotten_in_a_restart() {
     let late = late.start();
     late.await_err("a hold period keeps the lock taken");
     server.kill();
+    // A pause that the run hears of within a second counts as the reason for its wait.
+    std::thread::sleep(Duration::from_millis(1_100));
     server.restart();
     assert_eq!(late.wait().out, "");
 }

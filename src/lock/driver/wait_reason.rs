@@ -8,8 +8,6 @@ use std::time::Duration;
 pub enum WaitReason<'a> {
     /// Another member or a period comes first.
     Queued,
-    /// An attempt has failed, and the acquire tries again.
-    Trouble,
     /// A new master pauses for this time. A client reports each pause once.
     Pause(Duration),
     /// Members do not answer. An acquire reports that once for each of its locks.

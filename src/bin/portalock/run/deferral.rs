@@ -10,31 +10,19 @@ use crate::news::{News, Outbox};
 /// see the pause only after the acquire's second request, up to a second later. Until then it would
 /// wrongly find that the pause is over.
 const SEEN_AFTER: Duration = Duration::from_secs(3);
+/// An acquire that queues behind others during a pause hears of that pause within this time.
+const HEARD_WITHIN: Duration = Duration::from_secs(1);
 
-static KNOWN_PAUSE: Mutex<KnownPause> = Mutex::new(KnownPause {
-    at: None,
-    ends: None,
-    is_new: false,
-    before: Before::Nothing,
-    outbox: None,
-});
-
-/// What the acquire had found before it heard of a pause.
-#[derive(Clone, Copy, PartialEq)]
-enum Before {
-    Nothing,
-    /// Others came first. They may have been waiting for the same pause.
-    Queue,
-    /// Others came first, and then the connection failed. So the pause has begun only after that.
-    TakenLock,
-}
+static KNOWN_PAUSE: Mutex<KnownPause> =
+    Mutex::new(KnownPause { at: None, ends: None, is_new: false, queued_at: None, outbox: None });
 
 struct KnownPause {
     at: Option<Instant>,
     ends: Option<Instant>,
     /// Whether the user has yet to be told.
     is_new: bool,
-    before: Before,
+    /// When the acquire first had to wait for others.
+    queued_at: Option<Instant>,
     outbox: Option<Outbox>,
 }
 
@@ -61,24 +49,14 @@ pub fn hear(left: Duration) {
 
 /// Records that the acquire waits for others.
 pub fn hear_of_queue() {
-    let mut heard = heard();
-    if heard.before == Before::Nothing {
-        heard.before = Before::Queue;
-    }
+    heard().queued_at.get_or_insert_with(Instant::now);
 }
 
-/// Records that an attempt of the acquire has failed.
-pub fn hear_of_trouble() {
-    let mut heard = heard();
-    if heard.before == Before::Queue && heard.at.is_none() {
-        heard.before = Before::TakenLock;
-    }
-}
-
-/// Whether the lock was taken before the outage that has led to the pause. The server may have
-/// forgotten that holder or period.
+/// Whether the acquire was waiting for others before the latest pause began. The server may have
+/// forgotten that holder or period since.
 pub fn was_taken_before() -> bool {
-    heard().before == Before::TakenLock
+    let KnownPause { at, queued_at, .. } = *heard();
+    at.zip(queued_at).is_some_and(|(at, queued_at)| at > queued_at + HEARD_WITHIN)
 }
 
 /// Shortens the remembered pause of a new master to `left`, the remaining time that an observer has

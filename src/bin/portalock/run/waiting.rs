@@ -64,7 +64,6 @@ pub fn wait_for_lock(
     silence::forget();
     lock.on_wait(|reason| match reason {
         WaitReason::Queued => deferral::hear_of_queue(),
-        WaitReason::Trouble => deferral::hear_of_trouble(),
         WaitReason::Pause(left) => deferral::hear(left),
         WaitReason::Silence { channel, description } => silence::tell(channel, description),
     });
