@@ -16,6 +16,7 @@ mod world;
 use std::ops::Range;
 
 use portalock::Wait;
+use portalock::protocol::Mutant;
 use portalock::simulation::SCRIPTS;
 
 use self::plan::{Fault, Kind, Plan, Role};
@@ -62,6 +63,17 @@ fn recipes_keep_their_promises() {
     }
     assert!(violations.is_empty(), "{violations:#?}");
     assert!(grants > 0 && refusals > 0 || repeated_seed().is_some());
+}
+
+/// In these seeds, a waiter's turn at the gate comes less than a round trip before its timeout.
+#[test]
+fn a_turn_that_comes_too_late_ends_in_a_timeout_and_not_in_an_error_of_the_server() {
+    for seed in [627, 631] {
+        let violation =
+            |mutant| World::new(Plan { mutant, ..Plan::draw(seed) }).run().judge.violation;
+        assert_eq!(violation(None), None, "seed {seed}");
+        assert!(violation(Some(Mutant::BlameServerForLateTurn)).is_some(), "seed {seed} is stale");
+    }
 }
 
 #[test]
