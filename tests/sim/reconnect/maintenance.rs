@@ -175,7 +175,7 @@ fn a_master_that_changes_its_replication_id_between_checks_keeps_its_holder() {
         let mut world = World::with_holder(plan(seed, SESSION), 0);
         let before = world.acquires_and_connections();
         world.masters.all[0].node.lacks_replicas = true;
-        world.pass(SESSION / 2 + seed * 25 * MS);
+        world.pass(SESSION / 2 + seed % 11 * 25 * MS);
         world.masters.all[0].node.replication_id += 1;
         world.pass(SESSION / 4);
         assert!(world.processes[HOLDER].checks > 0, "seed {seed}");

@@ -68,7 +68,7 @@ impl World {
 fn fail_over_unnoticed(plan: Plan, seed: u64, grant_within: Moment) -> World {
     let mut world = World::with_holder(plan, 0);
     // The failover meets any moment between two renewals.
-    world.pass(seed * 130 * MS);
+    world.pass(seed % 11 * 130 * MS);
     world.fail_over_and_start_newcomer();
     world.sentinels.hide_from(&[HOLDER], Moment::MAX);
     assert!(world.grants_newcomer_within(grant_within), "seed {seed}");
