@@ -77,7 +77,7 @@ int main(int argc, char **argv)
         ANSWERS(PL_OK, pl_lock_acquire(lock, LONG_MS, &error));
         ANSWERS(PL_OK, pl_client_flush(client, LONG_MS, &error));
         sends_until_stall = 1;
-        ANSWERS(PL_OK, pl_lock_release_wait(lock, 2 * LONG_MS, &error));
+        ANSWERS(PL_OK, pl_lock_release_wait(lock, LONG_MS, &error));
     } else if (strcmp(argv[1], "join") == 0) {
         hold(client, 0, 1);
     } else {

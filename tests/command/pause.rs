@@ -84,21 +84,27 @@ fn once_per_does_not_wait_through_a_pause_if_it_finds_a_holder_or_a_period() {
 }
 
 #[test]
-fn once_per_remembers_a_period_that_the_server_has_forgotten_in_a_restart() {
+fn once_per_remembers_a_period_or_a_holder_that_the_server_has_forgotten_in_a_restart() {
     let mut server = settled();
-    assert_eq!(run(&server, "run --once-per 1h job true").code(), 0);
+    assert_eq!(run(&server, "run --once-per 1h done true").code(), 0);
+    let stalled = start(&server, "run --session-timeout 1h stalled sleep 600");
+    assert!(wait_until(LONG, || server.members("stalled") == 1));
+    stalled.signal(libc::SIGSTOP);
     // The implied wait of 6 s ends during the pause, which would leave time for the job.
-    let mut late = portalock(&server).args(&Vec::from_iter(
-        "run --reconnect --session-timeout 10 --grace 0.2 --once-per 60 job echo ran".split(' '),
-    ));
-    late.command().env("PORTALOCK_LOG", "info");
-    let late = late.start();
-    late.await_err("a hold period keeps the lock taken");
+    let late = ["done", "stalled"].map(|name| {
+        let mut late =
+            portalock(&server).args(&["run", "--reconnect", "--session-timeout=10", "--grace=0.2"]);
+        late.command().env("PORTALOCK_LOG", "info");
+        late.args(&["--once-per=60", name, "echo", "ran"]).start()
+    });
+    late[0].await_err("a hold period keeps the lock taken");
+    let has_note = || !server.run::<Vec<String>>(&["KEYS", "stalled-{*"]).is_empty();
+    assert!(wait_until(LONG, has_note));
     server.kill();
     // A pause that the run hears of within a second counts as the reason for its wait.
     std::thread::sleep(Duration::from_millis(1_100));
     server.restart();
-    assert_eq!(late.wait().out, "");
+    assert_eq!(late.map(|one| one.wait().out).concat(), "");
 }
 
 /// Each of these runs would otherwise wait for an hour.

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// programs expect no new kinds of those.
 #[derive(Clone, Copy, Debug)]
 pub enum WaitReason<'a> {
-    /// Another member or a period comes first.
+    /// Another member or a period comes first, or a member does not answer.
     Queued,
     /// A new master pauses for this time. A client reports each pause once.
     Pause(Duration),
