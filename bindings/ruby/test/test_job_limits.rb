@@ -211,7 +211,10 @@ class JobLimitsTest < PortalockTest
       reports << [error.class, job.queue_adapter.enqueued_jobs.size]
       raise "the error tracker is down"
     end
-    deliver = proc { ActiveJob::Base.execute(job.new(3).serialize) }
+    deliver = proc do
+      ActiveJob::Base.execute(job.new(3).serialize)
+      Thread.list.find { _1.name == "portalock error report" }&.join
+    end
     deliver.call # Without Rails, the job is only postponed.
     with_rails(error: reporter) do
       2.times { deliver.call }
