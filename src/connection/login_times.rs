@@ -176,12 +176,11 @@ impl LoginTimes {
         let rises = is_proven
             || (outlasts_backlog && is_plausible && is_no_overload && login.flow.falls_behind());
         if rises {
-            self.raised = Some(Raised {
-                time: average,
-                recent: average,
-                recent_in_order: average,
-                confirmed_at: now,
-            });
+            // The average of an unsteady spell can be mostly a stall. A client that expected such a
+            // time would admit enough logins to overload the server.
+            let time = if is_steady { average } else { average.min(took) };
+            self.raised =
+                Some(Raised { time, recent: time, recent_in_order: time, confirmed_at: now });
         }
         if rises || (outlasts_backlog && !is_plausible) {
             self.slow_spell = None;

@@ -628,6 +628,20 @@ fn beside_rivals_uneven_logins_raise_the_expected_time_to_their_average() {
 }
 
 #[test]
+fn the_logins_that_have_met_a_stall_do_not_count_toward_a_raised_time() {
+    let (mut scene, late) = Scene::clogged(100);
+    // A server that resumes reads its connections in any order.
+    for (login, took) in late.iter().zip([1_000, 120, 1_000, 1_000, 1_000]) {
+        scene.finish_after(ms(took), &[*login]);
+    }
+    let probe = scene.probe_after(PROBE_INTERVAL);
+    scene.arrive(100);
+    scene.rivals = 0;
+    scene.finish_after(ms(125), &probe);
+    assert_eq!(scene.queue.times.expected(), ms(125));
+}
+
+#[test]
 fn the_late_logins_of_two_separate_stalls_raise_nothing() {
     let (mut scene, late) = Scene::clogged(1);
     scene.rivals = 10;
