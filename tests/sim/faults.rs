@@ -385,6 +385,9 @@ impl World {
         conns.dedup();
         self.dice.shuffle(&mut conns);
         for conn in conns {
+            // For the judge, a stall holds up a `CLIENT KILL` in the same way as a blocked lane.
+            let lane = &mut self.network[conn].up;
+            lane.blocked_until = lane.blocked_until.max(self.now);
             for (_, packet) in waiting.iter().filter(|(other, _)| *other == conn) {
                 self.enter_server(conn, packet.clone());
             }

@@ -34,6 +34,10 @@ impl World {
         self.pass(time);
     }
 
+    fn has_unread_bytes(&self, host: usize) -> bool {
+        self.network.live().any(|conn| conn.host == host && !conn.socket.borrow().inbox.is_empty())
+    }
+
     fn reset_holder(&mut self) {
         self.sever(|conn| conn.host == HOLDER, true);
     }
@@ -94,6 +98,10 @@ fn a_hold_that_is_released_during_its_return_refuses_no_try() {
         world.let_newcomer_try();
         world.pass(stall);
         world.pass_up_to(3);
+        // A reply that is already there is read before the release, and so still as a holder.
+        while world.has_unread_bytes(HOLDER) {
+            world.step();
+        }
         world.release(HOLDER, Way::Plain);
         world
     };
