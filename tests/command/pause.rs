@@ -107,19 +107,6 @@ fn once_per_remembers_a_period_or_a_holder_that_the_server_has_forgotten_in_a_re
     assert_eq!(late.map(|one| one.wait().out).concat(), "");
 }
 
-#[test]
-fn once_per_remembers_a_period_that_is_deleted_during_the_pause() {
-    let server = Server::start();
-    let url = format!("{}?fixed_server=yes", server.url());
-    assert_eq!(run(&server, &format!("--url {url} run --once-per 1h done true")).code(), 0);
-    // The implied wait of 6 s ends during the pause, which would leave time for the job.
-    let words = "run -v --reconnect --session-timeout 10 --grace 0.2 --once-per 60 done echo ran";
-    let late = start(&server, &format!("--url {url} {words}"));
-    late.await_err("is in the hold period of");
-    server.run::<()>(&["FLUSHDB"]);
-    assert_eq!(late.wait().out, "");
-}
-
 /// Each of these runs would otherwise wait for an hour.
 #[test]
 fn once_per_gives_up_in_a_pause_at_half_of_its_period_or_at_an_explicit_limit() {

@@ -13,14 +13,8 @@ const SEEN_AFTER: Duration = Duration::from_secs(3);
 /// An acquire that queues behind others during a pause hears of that pause within this time.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
 
-static KNOWN_PAUSE: Mutex<KnownPause> = Mutex::new(KnownPause {
-    at: None,
-    ends: None,
-    is_new: false,
-    queued_at: None,
-    hides_period: false,
-    outbox: None,
-});
+static KNOWN_PAUSE: Mutex<KnownPause> =
+    Mutex::new(KnownPause { at: None, ends: None, is_new: false, queued_at: None, outbox: None });
 
 struct KnownPause {
     at: Option<Instant>,
@@ -29,8 +23,6 @@ struct KnownPause {
     is_new: bool,
     /// When the acquire first had to wait for others.
     queued_at: Option<Instant>,
-    /// Whether an observer has found a period at the start of a pause.
-    hides_period: bool,
     outbox: Option<Outbox>,
 }
 
@@ -60,16 +52,11 @@ pub fn hear_of_queue() {
     heard().queued_at.get_or_insert_with(Instant::now);
 }
 
-/// Records that an observer has found a period at the start of a pause.
-pub fn hear_of_period() {
-    heard().hides_period = true;
-}
-
-/// Whether the lock was taken before the latest pause began. The server may have forgotten that
-/// holder or period since.
+/// Whether the acquire was waiting for others before the latest pause began. The server may have
+/// forgotten that holder or period since.
 pub fn was_taken_before() -> bool {
-    let KnownPause { at, queued_at, hides_period, .. } = *heard();
-    hides_period || at.zip(queued_at).is_some_and(|(at, queued_at)| at > queued_at + HEARD_WITHIN)
+    let KnownPause { at, queued_at, .. } = *heard();
+    at.zip(queued_at).is_some_and(|(at, queued_at)| at > queued_at + HEARD_WITHIN)
 }
 
 /// Shortens the remembered pause of a new master to `left`, the remaining time that an observer has

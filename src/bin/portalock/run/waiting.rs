@@ -247,7 +247,10 @@ impl Waiting<'_> {
                 Some(News::Signal(notice)) => self.handle_signal(notice, inbox.asked_to_end_by()),
                 Some(News::Trouble(error)) => self.ping_server(error, inbox),
                 Some(News::Ping(trouble, answer)) => self.handle_ping(&trouble, answer),
-                Some(News::Paused) => self.handle_pause(),
+                Some(News::Paused) => {
+                    self.live.erase();
+                    tell_pause(self.client, self.arguments);
+                }
                 Some(News::Members(members)) => self.live.take(members),
                 Some(News::Lost(_) | News::Released(_)) => {}
                 None => self.live.draw(),
@@ -294,29 +297,6 @@ impl Waiting<'_> {
         self.begin_again(patience(self.arguments, self.begun.elapsed()))
     }
 
-    /// Reports a pause. If the pause may extend the wait, this also looks for a period at once,
-    /// because the server could lose it before the usual wait is over. A thread of its own does
-    /// that, so that signals and the grant do not wait for it.
-    fn handle_pause(&mut self) {
-        self.live.erase();
-        tell_pause(self.client, self.arguments);
-        if self.arguments.limit_in_pause().is_none() {
-            return;
-        }
-        let (client, wanted) = (self.client.clone(), Wanted::of(self.arguments));
-        let is_verbose = self.arguments.verbose;
-        // If no thread can be started, the look before each extension remains.
-        let _ = threads::start("period", move || {
-            let found = wanted.ask_for_obstacles(&client, PAUSE_LOOK_LIMIT);
-            if let Some(period) = found.ok().and_then(|found| found.period) {
-                deferral::hear_of_period();
-                if is_verbose {
-                    say(&period.describe());
-                }
-            }
-        });
-    }
-
     /// Waits again if a recovery pause has outlasted the wait that `--once-per` implies. Otherwise
     /// no host would run the job. Returns the outcome of the wait, or `None` if the wait goes on.
     fn extend_for_pause(&self, outcome: Result<(), Error>) -> Option<Result<(), Error>> {
@@ -353,7 +333,7 @@ impl Waiting<'_> {
         while let Some(news) = inbox.next(Some(Instant::now())) {
             match news {
                 News::Signal(notice) => self.handle_signal(notice, inbox.asked_to_end_by()),
-                News::Paused => self.handle_pause(),
+                News::Paused => tell_pause(self.client, self.arguments),
                 _ => {}
             }
         }
