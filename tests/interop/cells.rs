@@ -1,7 +1,7 @@
 //! portalock and each version of portalocker take turns on one lock. Each test runs once for each
 //! version.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::peers::Version::{self, *};
 use crate::support::Server;
@@ -116,15 +116,15 @@ fn portalock_crashes(version: Version) {
     theirs.await_line("got x", LONG);
 }
 
-/// A stopped portalocker is reaped after about a second. Version 4.4 and later report the loss when
-/// they continue.
+/// A stopped portalocker is reaped a second after the full list of subscribers, which a waiter with
+/// a long timeout puts off for up to 3 s. Version 4.4 and later report the loss when they continue.
 fn portalocker_is_stopped(version: Version) {
     let Pair { _server, mut ours, mut theirs } = pair(version);
     theirs.expect("x", "got x");
     theirs.stop();
     ours.tell("x 30000");
     let took = ours.await_line("got x", LONG);
-    assert!((ms(900)..at_most(Duration::from_secs(4))).contains(&took), "{took:?}");
+    assert!((ms(900)..at_most(ms(4_500))).contains(&took), "{took:?}");
     theirs.cont();
     if version >= V4_4_2 {
         theirs.await_line("lost", LONG);
