@@ -3,7 +3,8 @@
 
 need_for_check() {
     need g++ g++ clang clang nm binutils cmake cmake pkg-config pkg-config make make git git bundle bundler \
-        go golang-go abidiff abigail-tools doxygen doxygen groff groff-base zsh zsh fish fish zip zip unzip unzip &&
+        go golang-go abidiff abigail-tools doxygen doxygen groff groff-base zsh zsh fish fish zip zip unzip unzip \
+        yard yard clang-tidy clang-tidy &&
         need_redis && need_ruby && need_peers && need_nginx && need_systemd_analyze
 }
 

@@ -1,6 +1,5 @@
 # frozen_string_literal: true
 
-# The methods for a program that needs only one client.
 module Portalock
   # The settings of the default client. {Portalock.configure} yields them.
   class Configuration

@@ -31,8 +31,6 @@ module Portalock
     end
   end
 
-  # Makes {Holder}s from the records of the C library.
-  # @api private
   class Holder
     STATES = { 1 => :waiting, 2 => :held, 3 => :leaving }.freeze
     HOLDS = { 1 => :shared, 2 => :exclusive }.freeze
@@ -41,6 +39,7 @@ module Portalock
     class << self
       # Returns the holders and waiters of a lock. The query runs in a thread of its own, so that the caller
       # can be interrupted.
+      # @api private
       def probe(client, name, seconds)
         timeout = Arguments.milliseconds(seconds)
         name = Arguments.text(name, "the name")
@@ -50,18 +49,21 @@ module Portalock
       end
 
       # Does the same for the holders of a job's places.
+      # @api private
       def of_places(client, name, places, seconds)
         arguments = [client, Arguments.text(name, "the name"), places, Arguments.milliseconds(seconds)]
         Native.aside { take(Native.fetch(:pl_probe_places, :pointer, *arguments)) }
       end
 
       # Converts and frees a list of the library.
+      # @api private
       def take(list)
         Array.new(Native.pl_holders_count(list)) { |i| from(Native.pl_holders_at(list, i)) }
       ensure
         Native.pl_holders_free(list)
       end
 
+      # @api private
       def from(record)
         pid = record[:pid]
         new(
@@ -91,7 +93,6 @@ module Portalock
     end
   end
 
-  # @api private
   class Loss
     REASONS = {
       1 => :disconnected, 2 => :unsubscribed, 3 => :protocol, 4 => :unresponsive, 5 => :internal,
@@ -99,6 +100,7 @@ module Portalock
     }.freeze
     private_constant :REASONS
 
+    # @api private
     def self.for(reason, message)
       new(REASONS.fetch(reason, :unknown), message).freeze
     end

@@ -30,8 +30,6 @@ module Portalock
                      :health_checks, :connections, :held, :waiting, :wait_sum, :wait_max, :wait_percentiles,
                      :wait_buckets, :returns, :stalled, keyword_init: true)
 
-  # Makes {Stats} from the numbers of the C library.
-  # @api private
   class Stats
     # The names of the statistics, in the order of the C interface. Its numbers begin at 1.
     COUNTS = %i[acquires locked timeouts cancelled failed waits hand_overs losses reaps health_checks
@@ -43,6 +41,8 @@ module Portalock
     private_constant :COUNTS, :WAIT_SUM_US, :WAIT_MAX_US, :RETURNS, :STALLED
 
     class << self
+      # Makes {Stats} from the numbers of the C library.
+      # @api private
       def read(client)
         Native.temporary(:pl_client_stats, :pl_stats_free, client) { |raw| from(raw) }
       end
