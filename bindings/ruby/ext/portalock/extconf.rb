@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 # Builds the shared library with cargo while a gem is installed that does not carry it. The crate is beside this file,
-# or it is the checkout that Bundler has made.
+# or it is the checkout that Bundler has made. With --use-system-libraries, an installed library replaces the build.
 
 require "shellwords"
 require_relative "../../lib/portalock/library"
@@ -53,6 +53,9 @@ def version_of_cargo
 rescue SystemCallError
   do_without_cargo("cargo is missing.")
 end
+
+# PORTALOCK_LIBRARY alone does not skip the build, because an application may set it only while it installs its gems.
+install_with if ARGV.include?("--use-system-libraries") && library_installed?
 
 found = version_of_cargo or do_without_cargo("cargo does not report its version.")
 do_without_cargo("cargo is too old: #{found}.") if Gem::Version.new(found) < Gem::Version.new(NEEDED)
