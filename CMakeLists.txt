@@ -286,6 +286,10 @@ if(PORTALOCK_INSTALL)
   configure_file(cmake/portalock.pc.in portalock.pc @ONLY)
   install(FILES "${CMAKE_CURRENT_BINARY_DIR}/portalock.pc"
           DESTINATION "${CMAKE_INSTALL_LIBDIR}/pkgconfig")
+  if(BUILD_SHARED_LIBS AND PORTALOCK_RPATH)
+    configure_file(cmake/plain-rpath.cmake.in plain-rpath.cmake @ONLY)
+    install(SCRIPT "${CMAKE_CURRENT_BINARY_DIR}/plain-rpath.cmake")
+  endif()
   if(PORTALOCK_BUILD_STATIC)
     # With this flag a program needs no libgcc_s. Compilers without libgcc, as on macOS and FreeBSD, refuse it or warn.
     set(static_unwinder)

@@ -91,7 +91,7 @@ fn programs_start_from_the_default_prefix() {
 #[test]
 fn another_prefix_needs_only_the_line_that_the_installation_prints() {
     let install = format!(r#"eval "$({INSTALL} --prefix mine | grep -o 'export .*')""#);
-    let lines = [&install, COMPILE, "mkdir elsewhere", "cd elsewhere", "../my_program"];
+    let lines = [&install, COMPILE, "rm -r mine/lib/pkgconfig", "cd mine", "../my_program"];
     assert_eq!(follow(&mut Command::new("sh"), &lines), ALONE);
 }
 
