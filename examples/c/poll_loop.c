@@ -7,7 +7,7 @@
  * The locks are PREFIX-0, PREFIX-1 and so on, 100 by default. SIGTERM and SIGINT end the program.
  */
 #ifndef _GNU_SOURCE
-#define _GNU_SOURCE /* for ppoll() */
+#define _GNU_SOURCE /* for sigaction() under -std=c11 */
 #endif
 #include <errno.h>
 #include <poll.h>
@@ -23,12 +23,14 @@ struct shard {
     int owned;
 };
 
-static volatile sig_atomic_t ended;
+/* The signal handler writes to this pipe, so that poll() cannot miss a signal that arrives just before it waits. */
+static int signal_pipe[2];
 
 static void on_signal(int number)
 {
-    (void)number;
-    ended = 1;
+    const int saved = errno;
+    (void)!write(signal_pipe[1], &number, sizeof number);
+    errno = saved;
 }
 
 static void die(const char *what, pl_error *error)
@@ -133,22 +135,19 @@ int main(int argc, char **argv)
         want(locks[i]);
     }
 
-    /* Signals are blocked except during the wait in the loop. */
-    sigset_t blocked, before;
+    if (pipe(signal_pipe) != 0)
+        return 1;
     struct sigaction action;
     memset(&action, 0, sizeof action);
     action.sa_handler = on_signal;
-    sigemptyset(&blocked);
-    sigaddset(&blocked, SIGTERM);
-    sigaddset(&blocked, SIGINT);
-    sigprocmask(SIG_BLOCK, &blocked, &before);
+    action.sa_flags = SA_RESTART;
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGINT, &action, NULL);
 
     setvbuf(stdout, NULL, _IOLBF, 0);
-    for (int owned = 0; !ended;) {
-        struct pollfd ready = {.fd = fd, .events = POLLIN, .revents = 0};
-        if (ppoll(&ready, 1, NULL, &before) < 0 && errno != EINTR)
+    struct pollfd sources[] = {{fd, POLLIN, 0}, {signal_pipe[0], POLLIN, 0}};
+    for (int owned = 0; !sources[1].revents;) {
+        if (poll(sources, 2, -1) < 0 && errno != EINTR)
             return 1;
         if (handle_all(client, &owned))
             printf("poll_loop[%d] owns %d of %d shards\n", (int)getpid(), owned, count);

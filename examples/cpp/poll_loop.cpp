@@ -4,12 +4,12 @@
 //   poll_loop URL PREFIX [COUNT]
 //
 // The locks are PREFIX-0, PREFIX-1 and so on, 100 by default. SIGTERM and SIGINT end the program.
+#include <cerrno>
 #include <csignal>
 #include <cstring>
 #include <iostream>
 #include <poll.h>
 #include <portalock.hpp>
-#include <sys/signalfd.h>
 #include <unistd.h>
 #include <vector>
 
@@ -57,14 +57,23 @@ static std::size_t owned(const std::vector<shard> &shards)
     return count;
 }
 
+static int signal_pipe[2];
+
+static void on_signal(int number)
+{
+    const int saved = errno;
+    (void)!write(signal_pipe[1], &number, sizeof number);
+    errno = saved;
+}
+
+// Returns a descriptor that becomes readable when the program should end.
 static int end_signals()
 {
-    sigset_t signals;
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGTERM);
-    sigaddset(&signals, SIGINT);
-    sigprocmask(SIG_BLOCK, &signals, nullptr);
-    return signalfd(-1, &signals, SFD_CLOEXEC);
+    if (pipe(signal_pipe) != 0)
+        throw std::system_error(errno, std::generic_category(), "cannot create a pipe");
+    std::signal(SIGTERM, on_signal);
+    std::signal(SIGINT, on_signal);
+    return signal_pipe[0];
 }
 
 static void run(const std::string &url, const std::string &prefix, std::size_t count)

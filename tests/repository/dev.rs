@@ -249,3 +249,12 @@ fn the_commands_get_a_locale_where_there_is_none() {
     let (_, said) = run("unset LANG LC_ALL LC_CTYPE; . ./dev help >/dev/null; locale charmap");
     assert_eq!(said, "UTF-8\n");
 }
+
+#[test]
+fn another_system_than_linux_is_told_at_once_how_to_build() {
+    let (passed, said) = run(r"
+        printf '#!/bin/sh\necho Darwin\n' >uname && chmod +x uname
+        PATH=$PWD:$PATH ./dev help");
+    assert!(!passed && said.lines().count() == 1, "{said}");
+    assert!(said.contains("needs Linux") && said.contains("CMake"), "{said}");
+}
