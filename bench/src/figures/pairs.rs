@@ -8,6 +8,9 @@ use crate::cores::on_core;
 use crate::process::{Server, Worker};
 use crate::work::{RECONNECT, now, peer};
 
+/// The C program with one pair right after the other, so that the server's work on a release counts.
+pub const C_WITHOUT_PINGS: &str = "C interface";
+
 /// The times of many pairs, in nanoseconds.
 #[derive(Default)]
 pub struct Samples {
@@ -35,6 +38,7 @@ fn in_turns(server: &Server, locks: &[&'static str], rounds: usize, count: usize
     for who in locks.repeat(rounds) {
         let (program, work, count) = match who {
             OURS | "C" => ("C", "pairs after 1 PING", count),
+            C_WITHOUT_PINGS => ("C", "pair", count),
             // portalocker polls and sleeps, so each of its pairs takes long.
             "portalocker" => (who, "pair", count / 50),
             _ => (who, "pair", count),
