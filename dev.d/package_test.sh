@@ -130,6 +130,11 @@ has_std() {
     return 1
 }
 
+need_for_go_on_arm64() {
+    need go golang-go make make pkg-config pkg-config qemu-aarch64-static qemu-user-static aarch64-linux-gnu-gcc gcc-aarch64-linux-gnu &&
+        { [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || install libc6-dev-arm64-cross; }
+}
+
 test_aarch64() {
     if [ ! -e "$PACKAGES/portalock-$(package_version)-aarch64-linux-gnu.tar.gz" ]; then
         skip "packages for aarch64" "they have not been built"
@@ -140,6 +145,8 @@ test_aarch64() {
     in_system bookworm-arm64 archive
     in_system bookworm-arm64 gem
     in_system bookworm-arm64 musl
+    prepare "tools for Go on arm64" need_for_go_on_arm64 &&
+        tests "packaging/test/go_arm64" packaging/test/go_arm64 "$PACKAGES" "$(package_version)"
 }
 
 test_container() {

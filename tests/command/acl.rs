@@ -104,6 +104,9 @@ fn check_all_commands(url: &str, servers: &[Server]) {
     }
     check_views(url, "portalock");
     check_beside_a_holder(url, "portalock", "evict", 0);
+    for server in servers {
+        server.assert_refused_only(&["cluster|nodes"]);
+    }
 
     apply_rule(servers, "+acl|dryrun");
     for mut words in examples("doctor") {
@@ -118,9 +121,11 @@ fn check_all_commands(url: &str, servers: &[Server]) {
 #[test]
 fn the_rule_for_a_server_allows_the_commands_of_the_pages() {
     needs!(DryRun, Resp3);
+    // Only a database other than 0 needs `+select`.
     let servers = [settled()];
+    servers[0].run::<()>(&["MOVE", "portalock-master", "1"]);
     apply_rule(&servers, "+role");
-    check_all_commands(&servers[0].tcp_url(), &servers);
+    check_all_commands(&format!("{}/1", servers[0].tcp_url()), &servers);
 }
 
 #[test]
@@ -137,8 +142,9 @@ fn the_watcher_sees_locks_and_cannot_take_them() {
     needs!(ChannelRules, Resp3);
     let servers = [settled()];
     apply_rule(&servers, "watcher");
-    let url = servers[0].tcp_url();
+    let url = format!("{}/1", servers[0].tcp_url());
     check_views(&url, "watcher");
+    servers[0].assert_refused_only(&["client|list", "exists", "get", "time"]);
     assert_eq!(run(&login(&url, "watcher"), "jobs-", &["run", "free", "true"]).code(), 77);
 }
 

@@ -104,7 +104,7 @@ fn a_watch_goes_on_after_a_restart() {
     needs!(ChannelRules);
     let mut servers = [Server::start()];
     add_users(&servers);
-    let url = servers[0].tcp_url();
+    let url = format!("{}/1", servers[0].tcp_url());
     let watch = start_watch(&url);
     assert_reaps(&watch, &url, "jobs-before");
     servers[0].restart();

@@ -9,8 +9,9 @@
 mod compiled;
 mod fencing;
 mod interpreted;
-mod markdown;
+pub mod markdown;
 mod names;
+mod periods;
 mod run;
 mod schedulers;
 #[cfg(feature = "command")]

@@ -6,6 +6,7 @@
 //! `PORTALOCK_SERVER` names another server program.
 
 mod as_in_the_readme;
+mod deployment;
 mod from_git;
 mod lto;
 mod static_symbols;
@@ -215,6 +216,26 @@ fn destdir_is_respected() {
     assert!(outcome.status.success(), "{outcome:?}");
     assert_eq!(files(&stage.join("opt/of its own")), expected_files());
     assert!(!Path::new("/opt/of its own").exists());
+}
+
+/// The path with spaces would break `cc $(pkg-config …)` even after the installation has moved.
+#[test]
+fn programs_also_record_the_plain_folder_of_the_installation() {
+    prefix();
+    let _guard = lock_folders();
+    let dir = tempfile::tempdir().unwrap();
+    let rpaths = |prefix: &str| {
+        let mut install = cmake(&[&"--install", &work().join("both"), &"--prefix", &prefix]);
+        run(install.env("DESTDIR", dir.path()));
+        let file = format!("{}{prefix}/lib/pkgconfig/portalock.pc", dir.path().display());
+        let text = std::fs::read_to_string(file).unwrap();
+        let flags = text.split_whitespace().filter_map(|flag| flag.strip_prefix("-Wl,-rpath,"));
+        flags.map(str::to_owned).collect::<Vec<_>>()
+    };
+    for _ in 0..2 {
+        assert_eq!(rpaths("/opt/locks"), ["${libdir}", "/opt/locks/lib"]);
+    }
+    assert_eq!(rpaths("/opt/with spaces"), ["${libdir}"]);
 }
 
 #[test]

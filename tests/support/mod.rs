@@ -294,6 +294,18 @@ impl Server {
         self.run::<()>(&Vec::from_iter(features::known_rules(&words.join(" ")).split(' ')));
     }
 
+    /// Asserts that `ACL LOG`, to which the manual sends operators, names only these commands.
+    /// `CLIENT SETINFO` may be there too, because older servers refuse a rule that allows it.
+    pub fn assert_refused_only(&self, commands: &[&str]) {
+        let log: Vec<std::collections::HashMap<String, redis::Value>> = self.run(&["ACL", "LOG"]);
+        for entry in log {
+            let refused: String = redis::from_redis_value_ref(&entry["object"]).unwrap();
+            // Redis 6 leaves out the subcommand.
+            let is_it = |name: &&str| *name == refused || name.starts_with(&format!("{refused}|"));
+            assert!(commands.iter().chain(&["client|setinfo"]).any(is_it), "{refused} was refused");
+        }
+    }
+
     /// Whether this version of the server has a setting.
     pub fn has_setting(&self, name: &str) -> bool {
         !self.run::<Vec<String>>(&["CONFIG", "GET", name]).is_empty()

@@ -79,7 +79,7 @@ fn check_service(block: &Block, server: &Server, command: &mut Command) {
 // --- C and C++ ------------------------------------------------------------------------------------
 
 /// A language and its system compiler.
-struct Compiled {
+pub struct Compiled {
     language: &'static str,
     compiler: &'static str,
     standard: &'static str,
@@ -87,14 +87,14 @@ struct Compiled {
     frame: &'static str,
 }
 
-const C: Compiled = Compiled {
+pub const C: Compiled = Compiled {
     language: "c",
     compiler: "cc",
     standard: "-std=c11",
     frame: include_str!("frames/c.in"),
 };
 
-const CPP: Compiled = Compiled {
+pub const CPP: Compiled = Compiled {
     language: "cpp",
     compiler: "c++",
     standard: "-std=c++17",
@@ -131,16 +131,22 @@ impl Compiled {
         run(&block.position(), command.arg(root().join("include")).arg(source));
     }
 
+    fn write_source(&self, server: &Server, block: &Block) -> PathBuf {
+        write(server.dir(), &format!("snippet.{}", self.language), &self.source(server, block))
+    }
+
+    pub fn build(&self, server: &Server, block: &Block) -> Program {
+        Program::compile(self.write_source(server, block).to_str().unwrap(), &["-lportalock"])
+    }
+
     fn check_all(&self) {
         for block in blocks_with_a_program(self.language, "int main") {
             let server = Server::start();
-            let text = self.source(&server, &block);
-            let source = write(server.dir(), &format!("snippet.{}", self.language), &text);
-            if block.is_not_run() || !text.contains("int main") {
-                self.only_compile(&block, &source);
+            if block.is_not_run() || !self.source(&server, &block).contains("int main") {
+                self.only_compile(&block, &self.write_source(&server, &block));
                 continue;
             }
-            let program = Program::compile(source.to_str().unwrap(), &["-lportalock"]);
+            let program = self.build(&server, &block);
             run_block(&block, &server, program.command().current_dir(server.dir()));
         }
     }
@@ -211,7 +217,7 @@ fn go_source(server: &Server, block: &Block) -> String {
 }
 
 /// Makes a module that uses the binding in this tree.
-fn make_module(dir: &Path) {
+pub fn make_module(dir: &Path) {
     write(dir, "go.mod", "module snippets\n\ngo 1.19\n");
     let binding = "github.com/portalock/portalock/bindings/go";
     let require = format!("-require={binding}@v0.0.0");
@@ -219,21 +225,24 @@ fn make_module(dir: &Path) {
     run("go.mod", go(dir.to_str().unwrap()).args(["mod", "edit", &require, &replace]));
 }
 
+/// Builds a block in the module in `dir`, and returns the command that runs it.
+pub fn build_go(dir: &Path, server: &Server, block: &Block) -> Command {
+    write(dir, "main.go", &go_source(server, block));
+    run(&block.position(), go(dir.to_str().unwrap()).args(["build", "-o", "program", "."]));
+    let mut program = Command::new(dir.join("program"));
+    program.env("LD_LIBRARY_PATH", home().join("lib"));
+    program
+}
+
 #[test]
 fn go_blocks_compile_and_run() {
     let server = Server::start();
     let dir = TempDir::new().unwrap();
     make_module(dir.path());
-    for (number, block) in blocks_with_a_program("go", "package main").iter().enumerate() {
-        let package = dir.path().join(format!("snippet{number}"));
-        std::fs::create_dir(&package).unwrap();
-        write(&package, "main.go", &go_source(&server, block));
-        let folder = dir.path().to_str().unwrap();
-        let package = format!("./snippet{number}");
-        run(&block.position(), go(folder).args(["build", "-o", "program", &package]));
+    for block in blocks_with_a_program("go", "package main") {
+        let mut program = build_go(dir.path(), &server, &block);
         if !block.is_not_run() {
-            let mut program = Command::new(dir.path().join("program"));
-            run_program(block, program.env("LD_LIBRARY_PATH", home().join("lib")));
+            run_program(&block, &mut program);
         }
     }
 }
@@ -260,8 +269,9 @@ fn dependency(package: &str) -> PathBuf {
     files.map(|file| file.unwrap().path()).find(is_library).unwrap()
 }
 
-fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
-    let source = write(dir, "snippet.rs", text);
+pub fn build_rust(dir: &Path, server: &Server, block: &Block) -> PathBuf {
+    let text = rust_source(server, block);
+    let source = write(dir, "snippet.rs", &text);
     let program = dir.join("program");
     let mut command = Command::new(std::env::var_os("RUSTC").unwrap_or("rustc".into()));
     // Many projects have this edition, in which temporaries outlive the variables of their block.
@@ -276,7 +286,7 @@ fn build_rust(position: &str, dir: &Path, text: &str) -> PathBuf {
     for folder in artifacts::all_folders() {
         command.arg("-L").arg(format!("dependency={}", folder.display()));
     }
-    run(position, command.arg(source).arg("-o").arg(&program));
+    run(&block.position(), command.arg(source).arg("-o").arg(&program));
     program
 }
 
@@ -288,7 +298,7 @@ fn rust_blocks_compile_and_run() {
             continue;
         }
         let server = Server::start();
-        let program = build_rust(&block.position(), server.dir(), &rust_source(&server, &block));
+        let program = build_rust(server.dir(), &server, &block);
         if !block.is_not_run() {
             run_block(&block, &server, &mut Command::new(program));
         }

@@ -14,7 +14,7 @@ use crate::support::{Server, peers};
 // --- Ruby -----------------------------------------------------------------------------------------
 
 /// A fragment gets a client and a lock. A whole program makes its own.
-fn ruby_source(server: &Server, block: &Block) -> String {
+pub fn ruby_source(server: &Server, block: &Block) -> String {
     let text = at(server, block);
     if block.body.contains(SERVER) {
         return text;

@@ -15,13 +15,14 @@ struct Ending {
 
 impl Ending {
     fn read(row: &str) -> Option<Self> {
-        let what = row.split('|').nth(1)?.trim().strip_prefix("that ends in ")?;
-        let mut codes: Vec<_> = what.split('`').skip(1).step_by(2).map(str::to_owned).collect();
-        let text = codes.pop()?;
+        let [_, separators, what, reserved, _] = row.split('|').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let separators = separators.split('`').skip(1).step_by(2).map(str::to_owned).collect();
+        let text = what.split('`').nth(1)?.to_owned();
         let more =
             what.split_once("and ").and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
-        let separators = if codes.is_empty() { vec![String::new()] } else { codes };
-        let in_clusters_only = what.ends_with("in a cluster");
+        let in_clusters_only = reserved.trim() == "in a cluster";
         Some(Self { separators, text, more: more.unwrap_or(0), in_clusters_only })
     }
 
@@ -54,13 +55,9 @@ fn the_library_refuses_the_listed_names_and_no_others() {
     let section = page.split("## Names").nth(1).unwrap().split("##").next().unwrap();
     let endings: Vec<_> = section.lines().filter_map(Ending::read).collect();
     assert_eq!(endings.len(), 7);
-    for (row, name) in [
-        ("that is empty", String::new()),
-        ("of more than `1024` bytes", "x".repeat(1025)),
-        ("with a NUL byte", "a\0b".to_owned()),
-    ] {
-        assert!(section.contains(&format!("| {row} |")), "{row}");
-        assert!(is_refused("redis://h", &name), "{row}");
+    assert!(section.contains("1024 bytes"));
+    for name in ["", &"x".repeat(1025), "a\0b"] {
+        assert!(is_refused("redis://h", name), "{name:?}");
     }
     assert!(!is_refused("redis://h", &"x".repeat(1024)));
 

@@ -84,7 +84,7 @@ impl Project {
 
 /// Makes a new repository. The same sources give the same commit, which cargo does not compile
 /// again.
-fn commit_sources(repository: &Path) {
+pub fn commit_sources(repository: &Path) {
     let _ = std::fs::remove_dir_all(repository);
     let mut shell = Command::new("sh");
     shell.args([

@@ -68,4 +68,6 @@ fn the_rule_of_the_page_allows_recipes_and_all_options_together() {
     lock.verify(LONG).unwrap();
     assert!(lock.fencing_token().unwrap() > 1 << 50);
     assert_eq!(client.list("jobs-all", LONG).unwrap().len(), 1);
+    client.ping(LONG).unwrap();
+    setup.server.assert_refused_only(&[]);
 }
