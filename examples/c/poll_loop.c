@@ -10,6 +10,7 @@
 #define _GNU_SOURCE /* for sigaction() under -std=c11 */
 #endif
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <portalock.h>
 #include <signal.h>
@@ -135,8 +136,13 @@ int main(int argc, char **argv)
         want(locks[i]);
     }
 
-    if (pipe(signal_pipe) != 0)
+    int ends[2];
+    if (pipe(ends) != 0)
         return 1;
+    for (int i = 0; i < 2; i++) { /* An end must not take the number of a closed standard stream. */
+        signal_pipe[i] = fcntl(ends[i], F_DUPFD_CLOEXEC, 3);
+        close(ends[i]);
+    }
     struct sigaction action;
     memset(&action, 0, sizeof action);
     action.sa_handler = on_signal;

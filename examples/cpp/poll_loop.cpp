@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <csignal>
 #include <cstring>
+#include <fcntl.h>
 #include <iostream>
 #include <poll.h>
 #include <portalock.hpp>
@@ -69,10 +70,20 @@ static void on_signal(int number)
 // Returns a descriptor that becomes readable when the program should end.
 static int end_signals()
 {
-    if (pipe(signal_pipe) != 0)
+    int ends[2];
+    if (pipe(ends) != 0)
         throw std::system_error(errno, std::generic_category(), "cannot create a pipe");
-    std::signal(SIGTERM, on_signal);
-    std::signal(SIGINT, on_signal);
+    for (int i = 0; i < 2; i++) { // An end must not take the number of a closed standard stream.
+        signal_pipe[i] = fcntl(ends[i], F_DUPFD_CLOEXEC, 3);
+        close(ends[i]);
+    }
+    sigset_t signals;
+    sigemptyset(&signals);
+    for (const int number : {SIGTERM, SIGINT}) {
+        std::signal(number, on_signal);
+        sigaddset(&signals, number);
+    }
+    sigprocmask(SIG_UNBLOCK, &signals, nullptr);
     return signal_pipe[0];
 }
 

@@ -218,15 +218,17 @@ fn destdir_is_respected() {
     assert!(!Path::new("/opt/of its own").exists());
 }
 
-/// The path with spaces would break `cc $(pkg-config …)` even after the installation has moved.
 #[test]
 fn programs_also_record_the_plain_folder_of_the_installation() {
     prefix();
     let _guard = lock_folders();
     let dir = tempfile::tempdir().unwrap();
+    let install = |prefix: &str| {
+        let mut command = cmake(&[&"--install", &work().join("both"), &"--prefix", &prefix]);
+        run(command.env("DESTDIR", dir.path()))
+    };
     let rpaths = |prefix: &str| {
-        let mut install = cmake(&[&"--install", &work().join("both"), &"--prefix", &prefix]);
-        run(install.env("DESTDIR", dir.path()));
+        install(prefix);
         let file = format!("{}{prefix}/lib/pkgconfig/portalock.pc", dir.path().display());
         let text = std::fs::read_to_string(file).unwrap();
         let flags = text.split_whitespace().filter_map(|flag| flag.strip_prefix("-Wl,-rpath,"));
@@ -235,7 +237,13 @@ fn programs_also_record_the_plain_folder_of_the_installation() {
     for _ in 0..2 {
         assert_eq!(rpaths("/opt/locks"), ["${libdir}", "/opt/locks/lib"]);
     }
-    assert_eq!(rpaths("/opt/with spaces"), ["${libdir}"]);
+    let again = install("/opt/locks");
+    assert!(!again.lines().any(|line| line.contains("Installing") && line.ends_with(".pc")));
+
+    std::os::unix::fs::symlink("opt/locks", dir.path().join("link")).unwrap();
+    for prefix in ["/opt/with spaces", "/usr", "/link/../elsewhere"] {
+        assert_eq!(rpaths(prefix), ["${libdir}"], "{prefix}");
+    }
 }
 
 #[test]
