@@ -286,7 +286,8 @@ if(PORTALOCK_INSTALL)
   configure_file(cmake/portalock.pc.in portalock.pc @ONLY)
   install(FILES "${CMAKE_CURRENT_BINARY_DIR}/portalock.pc"
           DESTINATION "${CMAKE_INSTALL_LIBDIR}/pkgconfig")
-  if(BUILD_SHARED_LIBS AND PORTALOCK_RPATH)
+  # macOS does not split an rpath at colons.
+  if(BUILD_SHARED_LIBS AND PORTALOCK_RPATH AND NOT APPLE)
     configure_file(cmake/plain-rpath.cmake.in plain-rpath.cmake @ONLY)
     install(SCRIPT "${CMAKE_CURRENT_BINARY_DIR}/plain-rpath.cmake")
   endif()

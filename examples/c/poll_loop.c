@@ -34,6 +34,18 @@ static void on_signal(int number)
     errno = saved;
 }
 
+static int open_signal_pipe(void)
+{
+    int ends[2];
+    if (pipe(ends) != 0)
+        return 0;
+    for (int i = 0; i < 2; i++) { /* An end must not take the number of a closed standard stream. */
+        signal_pipe[i] = fcntl(ends[i], F_DUPFD_CLOEXEC, 3);
+        close(ends[i]);
+    }
+    return signal_pipe[0] >= 0 && signal_pipe[1] >= 0;
+}
+
 static void die(const char *what, pl_error *error)
 {
     fprintf(stderr, "poll_loop[%d]: %s: %s\n", (int)getpid(), what, pl_error_message(error));
@@ -115,6 +127,11 @@ int main(int argc, char **argv)
     int count = argc > 3 ? atoi(argv[3]) : 100, fd;
     if (count < 1)
         count = 1;
+    /* The pipe comes first, because the locks' connections can use up the descriptors. */
+    if (!open_signal_pipe()) {
+        perror("poll_loop: cannot create a pipe");
+        return 1;
+    }
     pl_client *client;
     pl_error *error;
     if (pl_client_new(argv[1], NULL, &client, &error) != PL_OK)
@@ -136,13 +153,6 @@ int main(int argc, char **argv)
         want(locks[i]);
     }
 
-    int ends[2];
-    if (pipe(ends) != 0)
-        return 1;
-    for (int i = 0; i < 2; i++) { /* An end must not take the number of a closed standard stream. */
-        signal_pipe[i] = fcntl(ends[i], F_DUPFD_CLOEXEC, 3);
-        close(ends[i]);
-    }
     struct sigaction action;
     memset(&action, 0, sizeof action);
     action.sa_handler = on_signal;

@@ -75,6 +75,8 @@ static int end_signals()
         throw std::system_error(errno, std::generic_category(), "cannot create a pipe");
     for (int i = 0; i < 2; i++) { // An end must not take the number of a closed standard stream.
         signal_pipe[i] = fcntl(ends[i], F_DUPFD_CLOEXEC, 3);
+        if (signal_pipe[i] < 0)
+            throw std::system_error(errno, std::generic_category(), "cannot move a pipe");
         close(ends[i]);
     }
     sigset_t signals;

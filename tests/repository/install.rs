@@ -235,7 +235,7 @@ fn programs_also_record_the_plain_folder_of_the_installation() {
         flags.map(str::to_owned).collect::<Vec<_>>()
     };
     for _ in 0..2 {
-        assert_eq!(rpaths("/opt/locks"), ["${libdir}", "/opt/locks/lib"]);
+        assert_eq!(rpaths("/opt/locks"), ["${libdir}:/opt/locks/lib"]);
     }
     let again = install("/opt/locks");
     assert!(!again.lines().any(|line| line.contains("Installing") && line.ends_with(".pc")));
