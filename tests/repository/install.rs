@@ -241,7 +241,7 @@ fn programs_also_record_the_plain_folder_of_the_installation() {
     assert!(!again.lines().any(|line| line.contains("Installing") && line.ends_with(".pc")));
 
     std::os::unix::fs::symlink("opt/locks", dir.path().join("link")).unwrap();
-    for prefix in ["/opt/with spaces", "/usr", "/link/../elsewhere"] {
+    for prefix in ["/opt/with spaces", "/usr", "/link/../elsewhere", "/_CPack_Packages/sdk"] {
         assert_eq!(rpaths(prefix), ["${libdir}"], "{prefix}");
     }
 }
