@@ -23,3 +23,7 @@ Metrics/AbcSize:
 # This one takes the version from the gemspec that it loads.
 Gemspec/RequiredRubyVersion:
   Exclude: ["**/portalock.gemspec"]
+
+# lib/portalock.rb describes this module. YARD would show a second comment in place of that one.
+Style/Documentation:
+  AllowedConstants: [Portalock]
