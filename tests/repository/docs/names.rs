@@ -55,9 +55,11 @@ fn the_library_refuses_the_listed_names_and_no_others() {
     let section = page.split("## Names").nth(1).unwrap().split("##").next().unwrap();
     let endings: Vec<_> = section.lines().filter_map(Ending::read).collect();
     assert_eq!(endings.len(), 7);
-    assert!(section.contains("1024 bytes"));
-    for name in ["", &"x".repeat(1025), "a\0b"] {
-        assert!(is_refused("redis://h", name), "{name:?}");
+    for (rule, name) in
+        [("not empty", ""), ("at most 1024 bytes", &"x".repeat(1025)), ("no NUL byte", "a\0b")]
+    {
+        assert!(section.contains(rule), "{rule}");
+        assert!(is_refused("redis://h", name), "{rule}");
     }
     assert!(!is_refused("redis://h", &"x".repeat(1024)));
 
