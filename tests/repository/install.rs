@@ -198,6 +198,15 @@ fn needs_the_shared_library(program: &Path) -> bool {
     dynamic.contains("[libportalock.so.0]")
 }
 
+/// The libraries that a program needs besides those of the C library.
+fn needed_besides_libc(program: &Path) -> Vec<String> {
+    let dynamic = run(Command::new("readelf").arg("-d").arg(program));
+    let needed = dynamic.lines().filter(|line| line.contains("(NEEDED)"));
+    let names = needed.map(|line| line.split(['[', ']']).nth(1).unwrap().to_owned());
+    let of_libc = ["libc.", "libm.", "libdl.", "libpthread.", "librt.", "libutil.", "ld-linux"];
+    names.filter(|name| !of_libc.iter().any(|start| name.starts_with(start))).collect()
+}
+
 #[test]
 fn every_file_is_installed_in_its_place() {
     assert_eq!(files(&prefix()), expected_files());
@@ -591,11 +600,7 @@ fn go_links_the_shared_and_the_static_library() {
 fn the_tag_portalock_static_links_go_programs_statically() {
     let program = build_in_go(&prefix(), "-tags=portalock_static");
     assert_holds(&program, &Server::start());
-    let needed = run(Command::new("readelf").arg("-d").arg(&program));
-    let needed: Vec<_> = needed.lines().filter(|line| line.contains("NEEDED")).collect();
-    let of_libc =
-        ["[libc.", "[libm.", "[libdl.", "[libpthread.", "[librt.", "[libutil.", "[ld-linux"];
-    assert!(needed.iter().all(|line| of_libc.iter().any(|name| line.contains(name))), "{needed:?}");
+    assert_eq!(needed_besides_libc(&program), [""; 0]);
 }
 
 #[test]

@@ -7,13 +7,13 @@ mod cargo;
 mod go;
 mod ruby;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
 
 use super::from_git::commit_sources;
-use super::{VERSION, run};
+use super::{VERSION, needed_besides_libc, run};
 use crate::docs::markdown::Page;
 use crate::support::Server;
 use crate::support::program::{library, root};
@@ -61,15 +61,23 @@ impl Application {
         application
     }
 
+    /// The URL of portalock's repository.
+    fn url(&self) -> String {
+        format!("file://{}/origin", self.dir.path().display())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join("app").join(name)
+    }
+
     /// A shell in the application, with the real cargo.
     fn shell(&self, script: &str) -> Command {
         let dir = self.dir.path();
         let local = block("docs/building.md", "GIT_ALLOW_PROTOCOL");
-        let url = format!("file://{}/origin", dir.display());
-        let script = script.replace(" URL ", &format!(" {url} "));
+        let script = script.replace(" URL ", &format!(" {} ", self.url()));
         let mut shell = Command::new("sh");
         shell.arg("-ec").arg(local + &script).current_dir(dir.join("app"));
-        shell.env("URL", url).env("SERVER", self.server.tcp_url());
+        shell.env("SERVER", self.server.tcp_url());
         shell.env("ROOT", root()).env("LIBRARY", library());
         shell.env("STAND_IN", dir.join("stand-in")).env("BUILDS", dir.join("builds"));
         shell.env("BUILT_LIBRARIES", dir).env("BUILT_VERSION", VERSION);
@@ -101,7 +109,7 @@ impl Application {
     }
 
     fn write(&self, name: &str, text: &str) {
-        let path = self.dir.path().join("app").join(name);
+        let path = self.path(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
     }
@@ -129,14 +137,5 @@ impl Application {
     /// Runs a program that takes a lock, and returns the version of its library.
     fn version_in(&self, program: &str) -> String {
         self.run(&format!(r#"{program} "$SERVER""#)).trim().to_owned()
-    }
-
-    /// The libraries that a program needs besides those of the C library.
-    fn needed_by(&self, program: &str) -> Vec<String> {
-        let dynamic = self.run(&format!("readelf -d {program}"));
-        let needed = dynamic.lines().filter(|line| line.contains("(NEEDED)"));
-        let names = needed.map(|line| line.split(['[', ']']).nth(1).unwrap().to_owned());
-        let of_libc = ["libc.", "libm.", "libdl.", "libpthread.", "librt.", "libutil.", "ld-linux"];
-        names.filter(|name| !of_libc.iter().any(|start| name.starts_with(start))).collect()
     }
 }

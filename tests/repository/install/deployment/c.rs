@@ -1,6 +1,6 @@
 //! C and C++, with a submodule or with an installed library.
 
-use super::{Application, VERSION, block, inline, next_version};
+use super::{Application, VERSION, block, inline, needed_besides_libc, next_version};
 
 const PAGE: &str = "docs/c.md";
 
@@ -38,7 +38,7 @@ fn programs_are_linted_built_upgraded_and_rolled_back() {
         ["build/my_program", "build/in_cpp"].map(|program| application.version_in(program))
     };
     assert_eq!(build(), [VERSION; 2]);
-    assert_eq!(application.needed_by("build/my_program"), ["libgcc_s.so.1"]);
+    assert_eq!(needed_besides_libc(&application.path("build/my_program")), ["libgcc_s.so.1"]);
 
     let next = application.publish_next_version();
     application.run(&format!("cd portalock; git fetch; git checkout {next}"));

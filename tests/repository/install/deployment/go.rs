@@ -1,6 +1,6 @@
 //! A Go service with portalock as a submodule.
 
-use super::{Application, VERSION, block, next_version, run};
+use super::{Application, VERSION, block, needed_besides_libc, next_version, run};
 use crate::support::go::home;
 
 const PAGE: &str = "bindings/go/README.md";
@@ -56,7 +56,7 @@ fn a_service_is_linted_tested_upgraded_and_rolled_back() {
         found.trim_end_matches('\0').to_owned()
     };
     assert_eq!(build(), VERSION);
-    assert_eq!(application.needed_by("service"), [""; 0]);
+    assert_eq!(needed_besides_libc(&application.path("service")), [""; 0]);
 
     let next = application.publish_next_version();
     go(&block(PAGE, "checkout COMMIT").replace("COMMIT", &next));

@@ -19,8 +19,7 @@ const APPLICATION: &str = r#"
 
 fn application() -> Application {
     let application = Application::new();
-    let url = application.run(r#"printf %s "$URL""#);
-    let line = block(PAGE, "git: \"URL\"").replace("URL", &url);
+    let line = block(PAGE, "git: \"URL\"").replace("URL", &application.url());
     let gems = "gem \"railties\", require: false\ngem \"activejob\", require: false";
     application.write("Gemfile", &format!("{gems}\n{line}"));
     application.write("config.ru", "");
