@@ -106,11 +106,14 @@ pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error
 /// Returns whether a writer waits for this lock, which is held in shared mode. A binding asks this before it lets a
 /// further thread share the hold, because readers that overlap could otherwise keep the writer out for ever.
 ///
-/// Sends nothing until a writer has come. From then on each call asks the server, until an answer shows that no writer
-/// waits. A single attempt, or one with `fail_when_locked`, does not wait. A writer that has given up counts until the
-/// server has seen it leave, and one that hangs until its session timeout and grace have passed. If it hangs behind four
-/// other writers, it can count for twice the unavailable timeout plus 4.5 s. An attempt of portalocker does not name its
-/// mode, and counts as a waiting writer for twice the unavailable timeout.
+/// The function sends nothing until a writer has arrived. From then on each call asks the server, until an answer shows
+/// that no writer is waiting. A writer that makes a single attempt, or that uses `fail_when_locked`, does not count as
+/// waiting.
+///
+/// A writer that has given up still counts until the server has seen it leave. An unresponsive writer counts until its
+/// session timeout and grace period have passed. If it is queued behind four other writers, it can count for twice
+/// `unavailable_timeout` plus 4.5 s. An attempt by Python's portalocker does not state its mode, so it counts as a
+/// waiting writer for twice `unavailable_timeout`.
 ///
 /// @param lock        the lock
 /// @param timeout_ms  how long to wait for the server, at most a year; a negative time counts as 0
@@ -121,9 +124,9 @@ pub extern "C" fn pl_lock_writer_waits(lock: *const pl_lock, timeout_ms: i64) ->
     shield(false, || ours(lock).is_ok_and(|handle| handle.lock.has_waiting_writer(timeout)))
 }
 
-/// For a program that runs its own leader election on this lock: says that the next acquire tries to win back a lost
-/// lead. If the server refuses the login, that acquire waits up to the connect timeout for new credentials, as a waiter
-/// does.
+/// Tells the library that the next acquire is a former leader's attempt to win back the lock that it has lost. This is
+/// for programs that run their own leader election on this lock. If the server refuses the login, that acquire waits
+/// for up to `connect_timeout` for new credentials, as a waiter does.
 ///
 /// Does not block, and ignores `NULL` and a lock that was freed before.
 #[unsafe(no_mangle)]

@@ -19,10 +19,10 @@ opaque!(pl_client, Client, 4);
 
 /// Makes a client. Does not connect yet.
 ///
-/// @param url      the address of the server; copied. `redis://[user[:password]@]host[:port][/db]`, with
-///                 special characters percent-encoded, or `unix:///path[?db=N&user=…&pass=…]`. `rediss` in
-///                 place of `redis` selects TLS. docs/connecting.md describes these and the other schemes:
-///                 `redis-sentinel://`, `redis-cluster://` and `memory://name`
+/// @param url      the address of the server; copied. A single-server URL is
+///                 `redis://[user[:password]@]host[:port][/db]`, with special characters percent-encoded, or
+///                 `unix:///path[?db=N&user=…&pass=…]`. `rediss` in place of `redis` selects TLS. docs/connecting.md
+///                 describes these and the other schemes: `redis-sentinel://`, `redis-cluster://` and `memory://name`
 /// @param options  the settings, or `NULL` for the defaults; copied
 /// @param client   receives the client; free it with `pl_client_free`
 /// @param error    receives the error; may be `NULL`

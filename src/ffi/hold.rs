@@ -12,8 +12,9 @@ use super::shield::shield;
 use super::status::{PL_MODE_NONE, pl_mode, pl_status};
 use crate::api::Hold;
 
-/// The number of one grant of a lock object. A function that takes this number never sees or ends a later hold of that
-/// object. Any thread can use it, and it needs no free. No number comes twice in a process, and 0 is not a hold.
+/// A number that identifies one hold, which is one use of a lock object from its acquisition to its release or loss. A
+/// function that takes this number never sees or ends a later hold of that object. Any thread can use the number, and
+/// it does not have to be freed. No number occurs twice in a process, and 0 is not a hold.
 ///
 /// For a lost hold, functions return `PL_LOST` up to and including its release, also if the object was acquired again.
 /// The object remembers the latest 64 lost holds. Any other number that is not held gets `PL_NOT_HELD`.
@@ -65,9 +66,9 @@ pub extern "C" fn pl_hold_is_held(lock: *const pl_lock, hold: pl_hold) -> bool {
     })
 }
 
-/// Returns whether this hold was lost because it reached `hold_at_most`. `PL_LOSS_EVICTED` does not tell, because it also stands
-/// for an operator's eviction. Call this after a callback, an event or `PL_LOST` has reported the loss. Sends nothing, and is
-/// thread-safe.
+/// Returns whether this hold was lost because it reached its time limit (`hold_at_most`). The reason `PL_LOSS_EVICTED`
+/// alone does not tell you that, because it also stands for an operator's eviction. Call this function after a
+/// callback, an event or `PL_LOST` has reported the loss. Sends nothing, and is thread-safe.
 ///
 /// The answer stays after the release, and after further acquires: the object remembers the latest 64 such holds. It is `false`
 /// for any other number, for `NULL`, and for a lock that a parent of this process made.
@@ -143,7 +144,7 @@ pub extern "C" fn pl_hold_release_nowait(
 }
 
 /// Like `pl_lock_release_unused`, for this hold only. If this hold was lost and the object has been acquired again
-/// since, the period of `hold_at_least` is not given back.
+/// since, the call does not end the hold period (`hold_at_least`).
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_hold_release_unused(
     lock: *mut pl_lock,

@@ -17,49 +17,50 @@ pub struct pl_holders {
     _private: (),
 }
 
-/// A holder or a waiter, with what it says of itself. The library makes these records. Do not make or copy
-/// one: later versions may add fields at the end. All strings live until the list is freed.
+/// A holder or a waiter, with the details that it reports about itself. The library creates these records. Do not
+/// create or copy one, because later versions may add fields at the end. All strings live until the list is freed.
 #[repr(C)]
 pub struct pl_holder {
-    /// The holder id: 32 hex digits, or `legacy-N` for a member that sends no id.
+    /// The holder ID: 32 hex digits, or `legacy-N` for a client that sends no ID.
     pub id: *const c_char,
     /// The mode in which it holds the lock; `PL_MODE_NONE` while it waits.
     pub mode: pl_mode,
     /// The mode that it wants or holds; `PL_MODE_NONE` if it does not say.
     pub wants: pl_mode,
-    /// The state of the member. For a foreign reader the library cannot tell whether it holds the lock
-    /// already.
+    /// Whether it is waiting, holding or leaving. For a reader that uses Python's portalocker (see `foreign`), the
+    /// library cannot tell whether it already holds the lock.
     pub state: pl_state,
     /// Whether this waiter says that it is next to get the lock, in the field `elected` of portalocker's protocol: 1
     /// for yes, 0 for no, -1 if it does not say. This has nothing to do with `pl_election`.
     pub elected: i32,
-    /// Whether it is portalocker 3.2.0 or older, which answers only with a timestamp and always holds exclusively.
+    /// Whether it is Python's portalocker 3.2.0 or older, which answers only with a timestamp and always holds the lock
+    /// exclusively.
     pub legacy: bool,
-    /// Whether it is a foreign member, which does not know the queue: portalocker, any version.
+    /// Whether it is any version of Python's portalocker, which does not take part in the queue.
     pub foreign: bool,
     /// The name of its host, or `NULL` if it does not say.
     pub host: *const c_char,
     /// Its label, or `NULL` if it has none or does not say.
     pub label: *const c_char,
-    /// Its process id, or -1 if it does not say.
+    /// Its process ID, or -1 if it does not say.
     pub pid: i64,
     /// Since when it is in this state, in milliseconds since the Unix epoch by its own clock; -1 if it does
     /// not say.
     pub since_ms: i64,
-    /// How long it may be silent before a waiter reaps it, in milliseconds: its session timeout plus its grace.
-    /// -1 if it announces no time.
+    /// How long it can be unresponsive before a waiter reaps (disconnects) it, in milliseconds. This is its session
+    /// timeout plus its grace period, or -1 if it does not say.
     pub reap_after_ms: i64,
-    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock until it
-    /// returns, or until the reservation expires. `pl_probe_holders` and `pl_probe_permits` also set this field
-    /// whenever `period_only` is true.
+    /// Whether it is away, which means that it is a holder with the option `reconnect` that is disconnected or
+    /// unresponsive. Its reservation keeps the lock until it reconnects, or until the reservation time runs out.
+    /// `pl_probe_holders`, `pl_probe_permits` and `pl_probe_places` also set this field whenever `period_only` is true.
     pub away: bool,
-    /// The slot whose permit it holds, in the list of `pl_probe_permits`; else -1.
+    /// In a list from `pl_probe_permits` or `pl_probe_places`, the slot of the permit that it holds. Otherwise -1.
     pub slot: i32,
-    /// The end of the period of `hold_at_least` that it has begun, in milliseconds since the Unix epoch by the server's
-    /// clock; -1 if it has none.
+    /// When its hold period (`hold_at_least`) ends, in milliseconds since the Unix epoch by the server's clock, or -1
+    /// if it has no hold period.
     pub period_ends_ms: i64,
-    /// Whether only the member's period keeps the lock: the member does not answer, and has no reservation with which
-    /// it could return.
+    /// Whether only the hold period keeps the lock taken. In that case the holder does not answer, and has no
+    /// reservation that would let it reconnect and continue.
     pub period_only: bool,
 }
 
@@ -143,9 +144,9 @@ fn mode_number(mode: Option<Mode>) -> pl_mode {
     }
 }
 
-/// Asks who holds a lock and who waits for it. Changes nothing. Blocks. It uses a connection of its own, which the
-/// client keeps for the next question, up to `pool_size` of them. For a semaphore, use `pl_probe_permits`.
-/// Of the waiters on one shared connection, those behind the first are left out.
+/// Asks who holds a lock and who waits for it. Changes nothing. Blocks. The call uses a connection of its own, and the
+/// client keeps up to `pool_size` such connections for later queries. For a semaphore, use `pl_probe_permits`. If
+/// several waiters use the same shared connection, those behind the first are left out.
 ///
 /// @param client      the client
 /// @param channel     the name of the lock
@@ -153,8 +154,8 @@ fn mode_number(mode: Option<Mode>) -> pl_mode {
 /// @param holders     receives the list, which is empty if the lock has no holder and no waiter; free it with
 ///                    `pl_holders_free`
 /// @param error       receives the error; may be `NULL`
-/// @retval PL_OK       all members answered
-/// @retval PL_UNCLEAR  some members did not answer in time, so the lock may be held
+/// @retval PL_OK       all holders and waiters answered
+/// @retval PL_UNCLEAR  some holders or waiters did not answer in time, so the lock may be held
 /// @retval PL_INVALID  an argument is not valid
 /// @retval PL_FORKED   a parent of this process made the client
 /// @return any other status says why the server cannot be used, such as `PL_REFUSED` or `PL_AUTH`
@@ -174,16 +175,18 @@ pub extern "C" fn pl_probe_holders(
     })
 }
 
-/// Asks who holds the permits of a semaphore, and who waits for one. If none is held, the members are those of the
-/// plain lock with this name. So the call also suits a name whose kind is not known. Changes nothing. Blocks.
+/// Asks who holds the permits of a semaphore, and who waits for one. If no permit is held, the call returns the holders
+/// and waiters of the ordinary lock with this name, so you can also use it if you do not know whether a name belongs to
+/// a lock or a semaphore. Changes nothing. Blocks.
 ///
 /// @param client      the client
 /// @param name        the name of the semaphore
 /// @param timeout_ms  how long to wait for answers, in milliseconds: 0 to 31622400000 (a year)
 /// @param permits     receives how many permits the semaphore has; may be `NULL`. Only its holders know that, so it
 ///                    is 0 without one
-/// @param members     receives the holders in the order of their slots, those of a plain lock with the same name, and
-///                    then the waiters in their order; free the list with `pl_holders_free`
+/// @param members     receives the holders and waiters: first the holders of permits in the order of their slots, then
+///                    the holders of an ordinary lock with the same name, and then the waiters in their order; free the
+///                    list with `pl_holders_free`
 /// @param error       receives the error; may be `NULL`
 /// @return as `pl_probe_holders`
 #[unsafe(no_mangle)]
@@ -204,11 +207,11 @@ pub extern "C" fn pl_probe_permits(
     })
 }
 
-/// Asks who holds the places of a job (see `pl_places_new`). Only the slots 0 to `places` - 1 are checked. This costs
-/// the server much less than `pl_probe_permits`. Changes nothing. Blocks.
+/// Asks who holds the permits of a job's concurrency limit (see `pl_places_new`). Only the slots 0 to `places` - 1 are
+/// checked, which costs the server much less than `pl_probe_permits`. Changes nothing. Blocks.
 ///
 /// @param client      the client
-/// @param name        the name of the places
+/// @param name        the name of the concurrency limit, as in `pl_places_new`
 /// @param places      1 to 256
 /// @param timeout_ms  how long to wait for answers, in milliseconds: 0 to 31622400000 (a year)
 /// @param holders     receives the holders in the order of their slots; free the list with `pl_holders_free`
@@ -254,20 +257,24 @@ pub extern "C" fn pl_holders_free(holders: *mut pl_holders) {
     complete(|| drop(take(holders)));
 }
 
-/// Ends the connections of all members of a lock or a semaphore that do not answer a ping in time. A connection is
-/// ended only if its name in `CLIENT LIST` is exactly that of a silent member. Acquires do this by themselves when
-/// needed, so this function is for operators' tools. Blocks.
+/// Reaps the unresponsive (`silent`) holders and waiters of a lock or a semaphore: the call pings all of them, and
+/// disconnects those that do not answer in time with `CLIENT KILL`. A connection is closed only if its name in
+/// `CLIENT LIST` is exactly that of an unresponsive holder or waiter. Acquires reap by themselves when they need to, so
+/// this function is meant for operators' tools, such as a reaper. Blocks.
+///
+/// The call can take longer than the timeout, because it leaves an unresponsive client alone for that client's session
+/// timeout plus grace period.
 ///
 /// @param client      the client
 /// @param channel     the name of the lock
-/// @param timeout_ms  the limit for the call, in milliseconds: 1 to 31622400000 (a year). Members have four
+/// @param timeout_ms  the limit for the call, in milliseconds: 1 to 31622400000 (a year). Holders and waiters have four
 ///                    fifths of it to answer
-/// @param alive       receives the number of members that answered; may be `NULL`
+/// @param alive       receives the number of holders and waiters that answered; may be `NULL`
 /// @param killed      receives the number of connections that were ended; may be `NULL`
 /// @param error       receives the error; may be `NULL`
-/// @retval PL_OK       all members answered, or the silent ones were ended
-/// @retval PL_UNCLEAR  a silent member has more than a minute and more than `timeout_ms`, or the call's own
-///                     messages do not come back
+/// @retval PL_OK       all holders and waiters answered, or the unresponsive ones were reaped
+/// @retval PL_UNCLEAR  an unresponsive client's session timeout plus grace period is longer than both a minute and
+///                     `timeout_ms`, or the call's own messages do not come back
 /// @retval PL_DENIED   the user has no permission to list or to end connections
 /// @retval PL_INVALID  an argument is not valid
 /// @retval PL_FORKED   a parent of this process made the client

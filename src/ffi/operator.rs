@@ -30,11 +30,12 @@ pub struct pl_lock_in_use {
     pub holders: u64,
     /// How many clients wait for it.
     pub waiters: u64,
-    /// How many members do not answer. Each of them may hold the lock.
+    /// How many of its clients are unresponsive. Any of them may be holding the lock.
     pub silent: u64,
     /// How many permits it has, if it is a semaphore; else 0. Each holder then has one of them.
     pub permits: u32,
-    /// The name of the semaphore, if this entry is one of the inner locks that a semaphore is built from; else `NULL`.
+    /// If this lock is one of the inner locks that a semaphore is built from, the name of that semaphore. Otherwise
+    /// `NULL`.
     pub part_of: *const c_char,
 }
 
@@ -67,9 +68,10 @@ fn entry(lock: LockInUse) -> (pl_lock_in_use, Targets) {
     (entry, (name, whole, first))
 }
 
-/// Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's channels
-/// are left out. It pings only channels that it recognises as those of a lock, and changes nothing. Blocks. A semaphore
-/// has an entry under its name, beside those of its inner locks.
+/// Lists the locks in use, which in a cluster includes those on all masters. Locks are left out if they are outside the
+/// client's prefix, or outside the channels that the Redis user may access. A semaphore is listed under its own name,
+/// in addition to the inner locks that it is built from. The call pings only channels that it recognises as belonging
+/// to a lock, and changes nothing. Blocks.
 ///
 /// @param client      the client
 /// @param pattern     a pattern of Redis for the names, with `*`, `?`, `[a-z]` and `\`; `NULL` for all
@@ -104,8 +106,9 @@ pub extern "C" fn pl_locks_count(locks: *const pl_locks) -> usize {
     shield(0, || with(locks, |list| list.entries.len()).unwrap_or(0))
 }
 
-/// Returns whether a list was cut short, because a database has too many keys to search, about 100,000. Locks that only a
-/// period or a reservation keeps can then be missing. A pattern without wildcards needs no search. `false` for `NULL`.
+/// Returns whether a list is incomplete because a database has too many keys to search, which means more than about
+/// 100,000. The list can then miss locks that only a hold period or a reservation keeps taken. A pattern without
+/// wildcards needs no search. Returns `false` for `NULL`.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_locks_truncated(locks: *const pl_locks) -> bool {
     shield(false, || with(locks, |list| list.is_truncated).unwrap_or(false))
@@ -125,12 +128,13 @@ pub extern "C" fn pl_locks_free(locks: *mut pl_locks) {
     complete(|| drop(take(locks)));
 }
 
-/// Ends the holds of a lock. Each holder is told of a loss with `PL_LOSS_EVICTED`, and has its grace before the next
-/// grant. The holder keeps its other locks. Blocks.
+/// Evicts the holders of a lock, which takes the lock away from them. Each holder is notified of a loss with
+/// `PL_LOSS_EVICTED`, and has its grace period to stop before another client gets the lock. The holder keeps its other
+/// locks. Blocks.
 ///
-/// The call takes longer than the timeout in two cases. Members that do not answer are reaped as by `pl_reap_silent`. A
-/// holder that cannot log in any more is disconnected, and the call keeps other clients out while that holder stops its
-/// work.
+/// The call takes longer than the timeout in two cases. Unresponsive holders and waiters are reaped as by
+/// `pl_reap_silent`. A holder that can no longer log in is disconnected, and the call keeps other clients out while
+/// that holder stops its work. docs/recipes.md lists the cases in which the eviction fails instead.
 ///
 /// @param client      the client
 /// @param name        the name of the lock
@@ -139,8 +143,8 @@ pub extern "C" fn pl_locks_free(locks: *mut pl_locks) {
 /// @param error       receives the error; may be `NULL`
 /// @retval PL_OK           no hold from before the call is left
 /// @retval PL_DENIED       the user has no permission to list or to end connections
-/// @retval PL_UNSUPPORTED  a holder is portalocker, which cannot be told
-/// @retval PL_UNCLEAR      a holder has not confirmed its eviction in time, or silent members stay
+/// @retval PL_UNSUPPORTED  a holder is Python's portalocker, which cannot be notified
+/// @retval PL_UNCLEAR      a holder has not confirmed its eviction in time, or unresponsive clients remain
 /// @retval PL_INVALID      an argument is not valid, or the name belongs to a semaphore; the message names its slots
 /// @retval PL_FORKED       a parent of this process made the client
 /// @return any other status says why the server cannot be used

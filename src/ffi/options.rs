@@ -93,7 +93,7 @@ pub extern "C" fn pl_client_options_set_connect_timeout(
     })
 }
 
-/// Sets how many unused connections the client keeps open for later acquires.
+/// Sets how many idle connections the client keeps in its connection pool for later acquires.
 ///
 /// @param options      the options
 /// @param connections  0 to 1024. The default is 8, and a busy client then keeps further ones for up to 250 ms
@@ -108,7 +108,7 @@ pub extern "C" fn pl_client_options_set_pool_size(
     set_client(options, error, |options| options.pool_size(connections as usize).map(drop))
 }
 
-/// Sets after how long the client closes a connection that no lock uses.
+/// Sets how long an idle connection stays in the connection pool before the client closes it.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year), or 0 for never. The default is 30000
@@ -125,7 +125,7 @@ pub extern "C" fn pl_client_options_set_idle_timeout(
     })
 }
 
-/// Sets a text that stands before all lock names of the client on the server, such as `staging:`.
+/// Sets a prefix, such as `staging:`, that is added to all of the client's lock names on the server.
 ///
 /// @param options  the options
 /// @param prefix   up to 512 bytes of UTF-8, without control characters. The default is none
@@ -162,12 +162,13 @@ pub extern "C" fn pl_client_options_set_password_file(
 /// Sets whether all locks of the client share one connection. In a cluster they share one connection to each
 /// master.
 ///
-/// Many locks then need few connections. But if the connection is lost, all its locks are lost. Locks of the client
-/// with the same name wait for each other in the order of their acquires; readers hold the lock together. One health
-/// check covers all locks. Locks whose time settings differ, such as the session timeout, get separate connections.
+/// With a shared connection, many locks need only a few connections. However, if the connection closes, every lock on
+/// it is lost, except those that use `reconnect`. Lock objects of the client that have the same name wait for each
+/// other in the order of their acquires, and readers hold the lock together. One heartbeat covers all locks on the
+/// connection. Locks whose time settings differ, such as the session timeout, get separate connections.
 ///
-/// If a shared connection falls silent, waiters of this library can end it, but portalocker cannot, because
-/// the name of the connection does not contain the names of the locks.
+/// If a shared connection becomes unresponsive, waiters that use this library can reap it. Python's portalocker cannot,
+/// because the name of the connection does not contain the names of the locks.
 ///
 /// @param options  the options
 /// @param yes      the default is `false`
@@ -185,13 +186,14 @@ pub extern "C" fn pl_client_options_set_shared_connection(
     })
 }
 
-/// Sets how long the other end of a TCP connection may be silent before the operating system ends the connection. The
-/// system sends its first keepalive packet after half of that time. Has no effect on other sockets.
+/// Sets the TCP keepalive time: how long the other end of a TCP connection can be unresponsive before the operating
+/// system closes the connection. The system sends its first keepalive packet after half of that time. This option has
+/// no effect on other kinds of socket, and is unrelated to the keep-alive thread.
 ///
 /// @param options  the options
-/// @param ms       the time in milliseconds: 4000 to 43200000 (12 hours), or 0 for the default of the
-///                 operating system, which may be never. If this is not set, the time is twice the sum of the
-///                 lock's session timeout and grace. A time below that sum can end a hold without its grace
+/// @param ms       the time in milliseconds: 4000 to 43200000 (12 hours), or 0 for the default of the operating system,
+///                 which may be never. If this is not set, the time is twice the sum of the lock's session timeout and
+///                 grace period. A time below that sum can free the lock before the holder's grace period is over
 /// @param error    receives the error; may be `NULL`
 /// @return `PL_OK` or `PL_INVALID`
 #[unsafe(no_mangle)]
@@ -392,10 +394,12 @@ pub extern "C" fn pl_lock_options_set_timeout(
     set_lock(options, error, |options| options.timeout(wait(ms)?).map(drop))
 }
 
-/// Sets the longest time between two checks by the first waiter whether the holder has crashed. The waiter checks every
-/// 22 ms at first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, the
-/// waiter leaves the lock channel so that this writer can get the lock. The waiter comes back after one to three of
-/// these intervals, or as soon as the channel is empty.
+/// Sets the longest interval at which the first waiter checks whether the holder has crashed. The waiter checks every
+/// 22 ms at first, and later at intervals of 1 % of the time that it has waited.
+///
+/// If a writer that uses Python's portalocker is ahead of it, the waiter unsubscribes from the lock's pub/sub channel
+/// so that this writer can get the lock. The waiter subscribes again after one to three check intervals, or as soon as
+/// the channel has no subscribers.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 250
@@ -412,12 +416,12 @@ pub extern "C" fn pl_lock_options_set_check_interval(
     })
 }
 
-/// Sets how long a holder keeps its lock without hearing from the server. The lock survives a stall of holder, network
-/// or server of less than three quarters of this time.
+/// Sets the session timeout: how long a holder keeps its lock when its heartbeats go unanswered. The lock survives a
+/// stall of the holder, the network or the server that lasts for less than three quarters of this time.
 ///
-/// With `reconnect` and sentinels or a cluster, the default grows to outlast a failover. With Redis's own defaults it
-/// is then 44 s under Sentinel and 34 s in a cluster. If the URL has `max_pause`, the default with `reconnect` is
-/// instead the longest time that fits into that pause.
+/// With `reconnect` under Sentinel or in a cluster, the default is long enough to outlast a failover. With Redis's own
+/// defaults, it is then 44 s under Sentinel and 34 s in a cluster. If the URL limits the recovery pause with
+/// `max_pause`, the default with `reconnect` is instead the longest session timeout that fits into that recovery pause.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 100 to 31622400000 (a year). The default is 4000, except as above
@@ -434,8 +438,8 @@ pub extern "C" fn pl_lock_options_set_session_timeout(
     })
 }
 
-/// Sets how long the program has to stop its work after the session timeout, before another client can get the
-/// lock.
+/// Sets the grace period: how long a holder has to stop its work after its session timeout has expired, before another
+/// client can get the lock.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 0 to 31622400000 (a year). The default is 500
@@ -450,8 +454,9 @@ pub extern "C" fn pl_lock_options_set_grace(
     set_lock(options, error, |options| options.grace(span("the grace period", ms)?).map(drop))
 }
 
-/// Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release does
-/// not wait for this time. The server stores this period, so it lasts also after a loss or the end of the process.
+/// Sets the hold period: the minimum time for which the lock stays taken after it was acquired, even if the program
+/// releases or frees it earlier. The release does not wait for the hold period to end. The server stores the hold
+/// period, so it stays in force even if the lock is lost or the process exits.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 0 to 31622400000 (a year). The default is 0
@@ -466,10 +471,10 @@ pub extern "C" fn pl_lock_options_set_hold_at_least(
     set_lock(options, error, |options| options.hold_at_least(span("hold_at_least", ms)?).map(drop))
 }
 
-/// Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps
-/// others out for its grace. A longer `hold_at_least` still keeps others out until it ends. The library cannot stop a
-/// thread that is still at work. Such a thread could see or end a later hold through the `pl_lock_` functions, so use a
-/// `pl_hold`.
+/// Sets a time limit: the holder loses the lock this long after acquiring it. The holder is then notified of a loss
+/// with `PL_LOSS_EVICTED`, and the lock stays taken for the grace period, or until the end of the hold period
+/// (`hold_at_least`) if that is later. The library cannot stop a thread that is still working. Such a thread could see
+/// or end a later hold through the `pl_lock_` functions, so use a `pl_hold`.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: up to 31622400000 (a year), or 0 for no limit, which is the default
@@ -484,10 +489,10 @@ pub extern "C" fn pl_lock_options_set_hold_at_most(
     set_lock(options, error, |options| options.hold_at_most(span("hold_at_most", ms)?).map(drop))
 }
 
-/// Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until the period ends.
-/// portalocker and portalock 0.1 know no periods, and only the subscription keeps them out. The subscription also ends
-/// when the client and its locks are freed. If this option is off, a released lock stays subscribed only if the server
-/// has not stored the period.
+/// Sets whether a lock that is released during its hold period (`hold_at_least`) lingers, which means that it stays
+/// subscribed until the hold period ends. Python's portalocker and portalock 0.1 do not see hold periods, so only the
+/// subscription keeps them out. The subscription also ends when the client and its locks are freed. If this option is
+/// off, a released lock stays subscribed only if the server has not stored the hold period.
 ///
 /// @param options  the options
 /// @param linger   the default is true
@@ -540,9 +545,9 @@ pub extern "C" fn pl_lock_options_set_take(
     set_lock(options, error, |options| options.take(permits).map(drop))
 }
 
-/// Sets how often a waiter asks the holder for a sign of life, and how long a member must at least be silent before a
-/// waiter ends its connection. A member whose own session timeout and grace add up to more may be silent for that
-/// longer time.
+/// Sets how often a waiter pings the holder, and the minimum time for which a holder or waiter has to be unresponsive
+/// before a waiter reaps (disconnects) it. If the unresponsive client's own session timeout and grace period add up to
+/// more than this, the waiter leaves it alone for that longer time.
 ///
 /// A lock that sets this, but none of `session_timeout`, `grace` and `reconnect`, has no session timeout, and may learn
 /// of a loss only after another client has got the lock.
@@ -562,16 +567,16 @@ pub extern "C" fn pl_lock_options_set_unavailable_timeout(
     })
 }
 
-/// Sets the longest time between two health checks of a held lock. A lock with a session timeout is checked at
-/// least four times in that timeout.
+/// Sets the heartbeat interval: the longest time between two heartbeats of a held lock, which options and metrics call
+/// health checks. A holder with a session timeout sends at least four heartbeats per session timeout.
 ///
 /// A lock that sets this, but none of `session_timeout`, `grace` and `reconnect`, has no session timeout. It is lost if
-/// a check does not come back within the interval, or within the unavailable timeout if that is shorter. By then
+/// a heartbeat does not come back within the interval, or within `unavailable_timeout` if that is shorter. By then
 /// another client may already have the lock.
 ///
 /// @param options  the options
-/// @param ms       the interval in milliseconds: 100 to 31622400000 (a year), or 0 for no limit. The
-///                 default is 10000
+/// @param ms       the interval in milliseconds: 100 to 31622400000 (a year), or 0 to send only the heartbeats that a
+///                 session timeout requires. The default is 10000
 /// @param error    receives the error; may be `NULL`
 /// @return `PL_OK` or `PL_INVALID`
 #[unsafe(no_mangle)]
@@ -603,8 +608,9 @@ pub extern "C" fn pl_lock_options_set_fencing(
     })
 }
 
-/// Sets whether a fencing token is at least the server's time in microseconds. This turns fencing on. Tokens
-/// then rise even if the server loses the counter, but they need more than 32 bits.
+/// Sets whether fencing tokens are clock-based, which means that each token is at least the server's time in
+/// microseconds. This turns fencing on. The tokens then keep increasing even if the server loses the counter, but they
+/// need more than 32 bits.
 ///
 /// @param options  the options
 /// @param yes      the default is `false`
@@ -622,9 +628,9 @@ pub extern "C" fn pl_lock_options_set_fencing_clock(
     })
 }
 
-/// Sets how long the server keeps the fencing counter after the latest token. Every client of the lock then needs
-/// `fencing_clock`, or its tokens would start again after the counter has expired. With this option alone,
-/// `pl_lock_new` returns `PL_INVALID`.
+/// Sets how long the server keeps the counter for fencing tokens after it has issued the latest token. Every client of
+/// the lock then needs `fencing_clock`, or its tokens would start again after the counter has expired. If you set this
+/// option without `fencing_clock`, `pl_lock_new` returns `PL_INVALID`.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year), or 0 for ever. The default is 0
@@ -641,10 +647,13 @@ pub extern "C" fn pl_lock_options_set_fencing_expiry(
     })
 }
 
-/// Sets whether a hold outlives its connection. The holder then has a reservation on the server, and keeps the lock if
-/// it reaches a master within the session timeout: after a reset, a restart or a failover. The price is a delay: after
-/// a holder has crashed, the next one waits until the reservation expires. A server that has just started delays grants
-/// for as long, so that earlier holders can return.
+/// Sets whether a holder keeps its lock through a short outage, such as a connection reset, a restart or a failover.
+/// The holder then stores a reservation on the server, and keeps the lock if it reaches a master within the session
+/// timeout.
+///
+/// This option has two costs. After a holder has crashed, the next one has to wait until the reservation time runs out.
+/// After a restart or a failover, acquires wait for one reservation time, so that earlier holders can reconnect. That
+/// wait is the recovery pause. docs/reconnect.md has the details.
 ///
 /// @param options  the options
 /// @param yes      the default is `false`
@@ -684,7 +693,7 @@ pub extern "C" fn pl_lock_options_set_fail_when_locked(
     })
 }
 
-/// Sets whether an acquire gives up its place shortly before its timeout, if the queue is too long for it.
+/// Sets whether a waiter leaves the queue shortly before its timeout if it cannot reach the front in time.
 ///
 /// An overloaded lock then serves many more requests, but an acquire can miss a grant at the very end of its time. It
 /// still returns at its timeout.
@@ -705,7 +714,7 @@ pub extern "C" fn pl_lock_options_set_leave_early(
     })
 }
 
-/// Sets a text that is shown to people who ask who holds the lock.
+/// Sets a label, such as a request ID, that is shown to anyone who asks who holds the lock.
 ///
 /// @param options  the options
 /// @param label    at most 256 bytes of UTF-8. The default is none
@@ -720,8 +729,8 @@ pub extern "C" fn pl_lock_options_set_label(
     set_lock(options, error, |options| options.label(text("the label", label)?).map(drop))
 }
 
-/// Sets whether people who ask who holds the lock see the host name, the process id, the label, and since when this
-/// client holds or waits.
+/// Sets whether other clients that ask who holds the lock can see this client's host name, process ID and label, and
+/// the time at which it began to hold or wait.
 ///
 /// @param options  the options
 /// @param yes      the default is `true`

@@ -61,10 +61,11 @@ pub extern "C" fn pl_lock_slot_at(lock: *const pl_lock, index: usize) -> i32 {
     slot.map_or(-1, u32::cast_signed)
 }
 
-/// Makes a lock object that limits how many copies of a job run at once. Each running copy holds one of the `places`.
-/// The object is a resizable semaphore whose slot 0 is also the ordinary lock with this name. If `places` is 1, the
-/// fencing token is that of the ordinary lock, and there is no slot. Each waiter costs the server as much as `places`
-/// waiters for an ordinary lock, so keep the waiters few.
+/// Makes a lock object for a concurrency limit, which lets at most `places` copies of a job run at once. The object is
+/// a resizable semaphore with `places` permits, and each running copy holds one of them. Its slot 0 is also the
+/// ordinary lock with this name. If `places` is 1, the fencing token is that of the ordinary lock, and there is no
+/// slot. Each waiter costs the server as much as `places` waiters for an ordinary lock, so keep the number of waiters
+/// low.
 ///
 /// @param client   the client; may be freed before the lock
 /// @param name     as in `pl_semaphore_new`
@@ -89,8 +90,9 @@ pub extern "C" fn pl_places_new(
     })
 }
 
-/// Makes a lock object that holds several locks, all or none, under one timeout. Sends nothing to the server. Sets
-/// never deadlock with each other, and do not starve. The loss of one lock is the loss of the set.
+/// Makes a lock object for a lock set, which acquires either all of its locks or none, under one timeout. Sends nothing
+/// to the server. Lock sets never deadlock with each other, and do not starve. If one of the locks is lost, the whole
+/// set is lost.
 ///
 /// The object works with all functions for locks, but cannot be acquired in shared mode, because `modes` sets the mode
 /// of each lock. `pl_lock_name` returns the name that comes first when the names are sorted by their bytes.

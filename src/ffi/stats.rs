@@ -19,8 +19,9 @@ pub struct pl_stats {
 
 opaque!(pl_stats, Stats, 8);
 
-/// One of the statistics: a `PL_STAT_…` number. These begin at 1, have no gaps, and are never reused. Later
-/// versions may add some. All values except the gauges only rise. A permit or a lock set counts as one lock.
+/// One of a client's statistics, or metrics: a `PL_STAT_…` number. These numbers begin at 1, have no gaps, and are
+/// never reused. Later versions may add some. All statistics except the gauges are counters, which only increase. A
+/// permit or a lock set counts as one lock.
 pub type pl_stat = i32;
 
 /// Acquires that got the lock.
@@ -39,15 +40,17 @@ pub const PL_STAT_FAILED: pl_stat = 5;
 /// at their end, whether they got the lock or not. An acquire that gave up at once (`PL_STAT_LOCKED`), or
 /// that waited only for the server, is not counted.
 pub const PL_STAT_WAITS: pl_stat = 6;
-/// Acquires that had to wait, and that got the lock when the holder or waiter before them released it or gave
-/// up. The other acquires that waited and got the lock came after a member that was reaped or vanished, or
-/// after portalocker, which leaves without a message.
+/// Hand-overs: acquires that had to wait, and that got the lock when the holder or waiter ahead of them released it or
+/// gave up. A wait is not counted here if the client ahead was reaped or vanished, or if it was Python's portalocker,
+/// which leaves without a message.
 pub const PL_STAT_HAND_OVERS: pl_stat = 7;
 /// Held locks that were lost.
 pub const PL_STAT_LOSSES: pl_stat = 8;
-/// Connections of silent members that this client has ended, in acquires and in `pl_reap_silent`.
+/// Connections of unresponsive holders and waiters that this client has reaped (closed with `CLIENT KILL`), in acquires
+/// and in `pl_reap_silent`.
 pub const PL_STAT_REAPS: pl_stat = 9;
-/// Health checks that were sent: at the health check interval, and by `pl_lock_verify`.
+/// Heartbeats that were sent, which options and metrics call health checks. This includes the periodic heartbeats and
+/// those that `pl_lock_verify` sends.
 pub const PL_STAT_HEALTH_CHECKS: pl_stat = 10;
 /// Connections that were made and logged in, including those of `pl_client_ping`, `pl_probe_holders` and
 /// `pl_reap_silent`.
@@ -66,8 +69,8 @@ pub const PL_STAT_RETURNS: pl_stat = 16;
 /// Acquires that are running now, cannot use the server, and go on trying. A gauge.
 pub const PL_STAT_STALLED: pl_stat = 17;
 
-/// Reads the statistics of a client and its locks, from the making of the client until now. Sends nothing,
-/// does not block, and copies only some kilobytes.
+/// Reads the statistics (metrics) of a client and its locks, which cover the time since the client was created. Sends
+/// nothing, does not block, and copies only a few kilobytes.
 ///
 /// Each value is exact. If other threads work meanwhile, two values may be from slightly different moments. But a count
 /// never exceeds one that includes it: for example, `PL_STAT_HELD` never exceeds `PL_STAT_ACQUIRES`.

@@ -36,7 +36,8 @@ pub const PL_AUTH: pl_status = 11;
 pub const PL_DENIED: pl_status = 12;
 /// The program that answers at the server's address is not a Redis server.
 pub const PL_NOT_REDIS: pl_status = 13;
-/// The server answered with an error.
+/// The server answered with an error or is a replica, or an acquire with `reconnect` timed out during the recovery
+/// pause.
 pub const PL_SERVER: pl_status = 14;
 /// The connection ended.
 pub const PL_DISCONNECTED: pl_status = 15;
@@ -46,9 +47,9 @@ pub const PL_FORKED: pl_status = 16;
 pub const PL_UNSUPPORTED: pl_status = 17;
 /// A fault of the library. Please report it.
 pub const PL_INTERNAL: pl_status = 18;
-/// Some members of the lock do not answer, so the state of the lock is unknown.
+/// The state of the lock is unknown, because a client that might be holding it is unresponsive.
 pub const PL_UNCLEAR: pl_status = 19;
-/// The server cannot increase the key of the fencing counter.
+/// The server cannot increment the counter that generates fencing tokens.
 pub const PL_FENCE: pl_status = 20;
 /// The TLS handshake with the server failed: because of a certificate or the version, or because the server
 /// has no TLS.
@@ -61,17 +62,17 @@ pub const PL_WAIT_FOREVER: i64 = -1;
 /// A timeout: use the timeout of the lock's options (5000 ms by default).
 pub const PL_DEFAULT: i64 = -2;
 
-/// The size of a buffer for any holder id with its NUL, in bytes.
+/// The size of a buffer for any holder ID with its terminating NUL, in bytes.
 pub const PL_HOLDER_ID_SIZE: usize = 33;
 
 /// A mode in which a lock is wanted or held: one of the `PL_MODE_…` numbers.
 pub type pl_mode = i32;
 
-/// No mode. A member that waits has this mode. As an argument, it stands for the mode of the lock's options.
+/// No mode, which is what a waiter has. As an argument, it stands for the mode in the lock's options.
 pub const PL_MODE_NONE: pl_mode = 0;
-/// Shared with other readers.
+/// Shared mode: a read lock, which several readers can hold together.
 pub const PL_MODE_SHARED: pl_mode = 1;
-/// Exclusive.
+/// Exclusive mode: a write lock, which has only one holder.
 pub const PL_MODE_EXCLUSIVE: pl_mode = 2;
 
 /// The state of a holder or waiter: one of the `PL_STATE_…` numbers.
@@ -91,17 +92,17 @@ pub type pl_loss_reason = i32;
 pub const PL_LOSS_DISCONNECTED: pl_loss_reason = 1;
 /// The server ended the subscription but kept the connection.
 pub const PL_LOSS_UNSUBSCRIBED: pl_loss_reason = 2;
-/// The server sent an invalid answer, or refused the messages with which the holder answers other members.
+/// The server sent an invalid answer, or refused the messages with which the holder answers other clients.
 pub const PL_LOSS_PROTOCOL: pl_loss_reason = 3;
-/// The server has not confirmed the lock in time.
-/// Either the server or the network was silent, or this process has stalled.
+/// The server has not confirmed the lock in time, which normally means that no heartbeat came back within the session
+/// timeout. Either the server or the network was unresponsive, or this process has stalled.
 pub const PL_LOSS_UNRESPONSIVE: pl_loss_reason = 4;
-/// The keep-alive thread has died, so the holder cannot answer other members.
+/// The keep-alive thread has died, so the holder cannot send heartbeats or answer other clients.
 pub const PL_LOSS_INTERNAL: pl_loss_reason = 5;
 /// The server is no longer the master. The server itself, a sentinel or the cluster has reported that.
 pub const PL_LOSS_DEMOTED: pl_loss_reason = 6;
-/// An operator has evicted the holder, or it has reached `hold_at_most`.
-/// No other client gets the lock before the grace is over.
+/// An operator has evicted the holder, or the holder has reached its time limit (`hold_at_most`). The holder has its
+/// grace period to stop before another client gets the lock.
 pub const PL_LOSS_EVICTED: pl_loss_reason = 7;
 /// The reservation of a lock with `reconnect` is gone, or another client has taken the lock.
 pub const PL_LOSS_UNRESERVED: pl_loss_reason = 8;
