@@ -1,8 +1,9 @@
-//! Distributed locks over a Redis server. A lock is held by a live subscription, not by a key that
-//! expires.
+//! Distributed locks on Redis. A lock is held by a live subscription, not by a key that expires.
 //!
-//! A [`Client`] has the settings for one server, and makes [`Lock`]s. A lock is held until it is
-//! released or dropped, or until its connection is lost. A loss is reported by [`Lock::on_lost`],
+//! A [`Client`] stores the server's URL and manages the connections to it. It creates [`Lock`]s,
+//! which are lock objects. Each use of a lock, from its acquisition to its release or loss, is
+//! called a *hold*. A lock is held until it is released or dropped, or until it is lost, for
+//! example because its connection closes. A loss is reported by [`Lock::on_lost`],
 //! [`Lock::is_held`] and [`Lock::release`].
 //!
 //! ```no_run
@@ -17,8 +18,15 @@
 //! # }
 //! ```
 //!
-//! All threads can use the same clients and locks. After a fork, the clients and locks of the
-//! parent return [`Status::Forked`] in the child, and the parent keeps its locks.
+//! The library's keep-alive thread sends *heartbeats* through Redis for every held lock. If none
+//! comes back within the [session timeout](LockOptions::session_timeout), the lock is lost, and
+//! your code has the [grace period](LockOptions::grace) to stop its work. Only then does a waiter
+//! *reap* the unresponsive holder, which means that it disconnects the holder with `CLIENT KILL`.
+//! `docs/concepts.md` explains these ideas, and `docs/glossary.md` defines the terms that this
+//! reference uses.
+//!
+//! Clients and lock objects are thread-safe. After a fork, the parent keeps its locks, and its
+//! clients and lock objects return [`Status::Forked`] in the child.
 #![warn(missing_docs)]
 #![warn(unsafe_op_in_unsafe_fn)]
 // Every layer has helpers that only the items at the end of this file use. The lints run with the

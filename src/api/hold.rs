@@ -10,12 +10,13 @@ use crate::lock::driver::{EventKind, Operation, start_async};
 use crate::lock::state::{HoldId, Release, not_held_error};
 use crate::protocol::Mode;
 
-/// A guard for exactly one grant of a [`Lock`]. After a loss it neither sees nor ends a later hold
-/// of the same object. It can be sent to another thread.
+/// A guard for one hold of a [`Lock`], from its acquisition to its release or loss. After a loss,
+/// the guard neither sees nor ends a later hold of the same lock object. It can be sent to another
+/// thread.
 ///
-/// Dropping it releases the lock and never waits. Only [`release`](Self::release) reports a loss.
-/// The lock object remembers the latest 64 lost holds; an older one gets `NotHeld` in place of
-/// `Lost`.
+/// Dropping the guard releases the lock and never blocks, but does not report a loss. To find out
+/// about one, call [`release`](Self::release). The lock object remembers its latest 64 lost holds,
+/// and an older one fails with `NotHeld` instead of `Lost`.
 #[derive(Debug)]
 #[must_use = "dropping the hold releases the lock"]
 pub struct Hold<'a> {
@@ -41,8 +42,9 @@ impl Lock {
     /// Dropping the future cancels the acquire, and releases the lock if it was just granted. The
     /// object can be acquired again at once.
     ///
-    /// The callback thread wakes the task. So a slow callback delays it, and a callback must not
-    /// block on it.
+    /// The task is woken by the library's callback thread, which runs the callbacks of all locks. A
+    /// slow callback therefore delays the task, and a callback must not block while it waits for
+    /// the task.
     pub async fn hold_async(&self, wait: Wait) -> Result<Hold<'_>> {
         self.hold_mode_async(self.handle().options.mode, wait).await
     }
@@ -141,8 +143,8 @@ impl<'a> Hold<'a> {
         self.lock.begin_end(Some(self.id), how)
     }
 
-    /// Like [`Lock::release`], for this hold. So it blocks if the server has been silent for a
-    /// while.
+    /// Like [`Lock::release`], for this hold. It therefore blocks if the server has been
+    /// unresponsive for a while.
     pub fn release(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);
         hold.lock.end(Some(hold.id), Release::Plain)
@@ -154,8 +156,8 @@ impl<'a> Hold<'a> {
         hold.lock.end_nowait(Some(hold.id))
     }
 
-    /// Like [`Lock::release_unused`], for this hold. The period of a lost hold stays if the object
-    /// was acquired again.
+    /// Like [`Lock::release_unused`], for this hold. If this hold was lost and the lock object has
+    /// been acquired again since, the hold period stays in force.
     pub fn release_unused(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);
         hold.lock.check_process()?;

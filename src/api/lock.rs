@@ -15,14 +15,15 @@ use crate::lock::driver::{
 use crate::lock::state::{HoldId, Release};
 use crate::protocol::Mode;
 
-/// A named lock of a client. All threads can use the same lock. Dropping it releases the lock.
+/// A lock object, which is a client's handle for one named lock. It is thread-safe, and dropping it
+/// releases the lock.
 ///
-/// A hold belongs to the object, and not to a thread. After a loss, any thread can acquire the
-/// object again, and [`release`](Self::release) ends that new hold. The guard of
-/// [`hold`](Self::hold) ends only its own.
+/// A hold belongs to the lock object, not to a thread. After a loss, any thread can acquire the
+/// object again, and [`release`](Self::release) then ends that new hold. The guard that
+/// [`hold`](Self::hold) returns ends only its own hold.
 ///
-/// The object runs one acquire at a time. Threads or tasks that wait for each other need an object
-/// each.
+/// A lock object runs one acquire at a time. Threads or tasks that have to wait for each other need
+/// a lock object each.
 ///
 /// A [semaphore](crate::Client::semaphore) and a [lock set](crate::Client::lock_set) are objects of
 /// this type too.
@@ -148,13 +149,13 @@ impl Lock {
         release.map(move |outcome| outcome.map_err(|error| core.handle().explain(hold, error)))
     }
 
-    /// Acquires the lock in the mode of its options. Waiters get the lock in the order in which
-    /// they began to wait. Blocks.
+    /// Acquires the lock in the mode that its options specify, and blocks while it waits. Waiters
+    /// get the lock in the order in which they began to wait.
     ///
     /// # Errors
-    /// * `Active`: this object is being acquired, or is held.
-    /// * `Timeout`: the time was up before the lock was free.
-    /// * `Locked`: another holder or waiter comes first, and this was the only attempt, or
+    /// * `Active`: this lock object already holds the lock or is waiting for it.
+    /// * `Timeout`: the lock did not become free in time.
+    /// * `Locked`: another holder or waiter comes first, and either this was a single attempt or
     ///   `fail_when_locked` is set.
     /// * `Cancelled`: [`cancel`](Self::cancel) or [`close`](Self::close) ended the acquire.
     /// * Any other status says why the server could not be used.
@@ -173,17 +174,17 @@ impl Lock {
         self.acquire(Wait::Once)
     }
 
-    /// Starts an acquire, and returns at once. The keep-alive thread does the waiting. The result
-    /// goes to `done`, which runs on the callback thread. Without `done` it goes to the event queue
-    /// of the client.
+    /// Starts an acquire and returns at once, leaving the waiting to the keep-alive thread. The
+    /// result is passed to `done`, which runs on the library's callback thread. If `done` is
+    /// `None`, the result goes to the client's event queue.
     ///
     /// # Errors
     /// `done` is not called if this function fails.
     ///
-    /// * `Active`: this object is being acquired, or is held.
+    /// * `Active`: this lock object already holds the lock or is waiting for it.
     /// * `Invalid`: there is neither a callback nor an event queue
     ///   ([`Client::event_descriptor`](crate::Client::event_descriptor)).
-    /// * `Internal`: a fault of the library.
+    /// * `Internal`: the library has a bug.
     pub fn start_acquire(
         &self,
         mode: Option<Mode>,
@@ -198,8 +199,9 @@ impl Lock {
     /// `false` means that the acquire continues, and that the event queue of the client gets its
     /// result.
     ///
-    /// The calling thread asks the server itself. So a free lock needs no change of threads, and
-    /// the thread does not block for a lock that is in use.
+    /// The calling thread contacts the server itself, so acquiring a free lock needs no switch to
+    /// another thread. If the lock is taken, the calling thread does not wait for it to become
+    /// free.
     ///
     /// # Errors
     /// No event follows if this function fails.
@@ -237,10 +239,11 @@ impl Lock {
 
     /// Releases the lock.
     ///
-    /// This can block, unlike [`release_nowait`](Self::release_nowait). The call waits for the
-    /// confirmation of the server if the last one is older than half of the unavailable timeout, or
-    /// of the session timeout. It waits for the longest of these two timeouts and 1 s. Without a
-    /// confirmation by then, the lock counts as lost.
+    /// Unlike [`release_nowait`](Self::release_nowait), this call can block. It waits for the
+    /// server to confirm the release if the server's last confirmation of the lock is older than
+    /// half of [`unavailable_timeout`](crate::LockOptions::unavailable_timeout), or half of the
+    /// session timeout. The wait lasts at most the longer of these two timeouts, or 1 s if that is
+    /// more. If no confirmation has arrived by then, the lock counts as lost.
     ///
     /// # Errors
     /// * `NotHeld`: the lock was not held.
@@ -255,17 +258,17 @@ impl Lock {
     ///
     /// # Errors
     /// * As [`release`](Self::release).
-    /// * `Timeout`: the lock is released, but the server had not confirmed it within the session
-    ///   timeout.
+    /// * `Timeout`: the lock has been released, but may have been lost while it was held, because
+    ///   the server answered no heartbeat during the last session timeout.
     pub fn release_nowait(&self) -> Result<()> {
         self.end_nowait(None)
     }
 
-    /// Releases a lock whose job has not started, and removes its period of
-    /// [`hold_at_least`](crate::LockOptions::hold_at_least), so that another client can run the
-    /// job. If the lock has no connection, as after a loss, the call waits up to 2 s for another
-    /// connection to remove the period. Otherwise it does not wait. The period of a shared hold
-    /// stays, because it may be another reader's too.
+    /// Releases a lock whose job has not started, and ends its hold period
+    /// ([`hold_at_least`](crate::LockOptions::hold_at_least)), so that another client can run the
+    /// job. If the lock has no connection, for example after a loss, the call waits up to 2 s for
+    /// another connection to end the hold period. Otherwise it does not wait. The hold period of a
+    /// read lock stays in force, because other readers may share it.
     ///
     /// # Errors
     /// As [`release`](Self::release).
@@ -291,15 +294,16 @@ impl Lock {
         }
     }
 
-    /// Gives up a started acquire, whether it is still waiting or was just granted. Cancels the
-    /// acquire or releases the hold, and removes the events of this object that are not fetched.
-    /// The object can then start its next acquire, and no event of the old one comes.
+    /// Abandons a started acquire, whether it is still waiting or has just been granted. The call
+    /// cancels the acquire or releases the lock, and removes this lock object's events that have
+    /// not been fetched yet. The object can then start its next acquire, and no event of the old
+    /// one will arrive.
     ///
-    /// It never waits for the server or for a callback. So a callback of the old acquire may still
-    /// come, even with `Ok`, and has to be ignored.
+    /// The call never waits for the server or for a callback. The old acquire's callback may
+    /// therefore still be called, even with `Ok`, and you have to ignore it.
     ///
-    /// The period of [`hold_at_least`](crate::LockOptions::hold_at_least) is given back, in the
-    /// background, only if this call has removed the event of an exclusive grant.
+    /// The hold period ([`hold_at_least`](crate::LockOptions::hold_at_least)) is ended, in the
+    /// background, only if this call has removed the event that reported an exclusive grant.
     ///
     /// For an acquire that blocks another thread, this is [`cancel`](Self::cancel).
     pub fn abandon(&self) {
@@ -325,9 +329,9 @@ impl Lock {
     /// Returns whether the lock is held, as far as this process knows. Does not block, and makes no
     /// system call.
     ///
-    /// It is `false` as soon as the server has not confirmed the lock for the session timeout. If
-    /// this process stalled for that long and no other client has asked for the lock, the hold goes
-    /// on after one round trip.
+    /// The result is `false` as soon as the server has not confirmed the lock, for example by
+    /// returning a heartbeat, for a whole session timeout. If this process stalled for that long
+    /// and no other client has asked for the lock, the hold continues after one round trip.
     ///
     /// A lock without a session timeout may be lost while this is `true`. [`check`](Self::check)
     /// does not have this gap.
@@ -335,24 +339,25 @@ impl Lock {
         self.certain_for().is_some()
     }
 
-    /// Checks that the lock is still held, in the same way as [`release`](Self::release). Reads
-    /// what the server has sent. Asks the server only if it has sent no answer in the last half of
-    /// the unavailable timeout. `Ok` means that no other holder got the lock before this call.
+    /// Checks that the lock is still held, in the same way as [`release`](Self::release). The call
+    /// reads what the server has sent, and asks the server only if no answer has arrived within the
+    /// last half of [`unavailable_timeout`](crate::LockOptions::unavailable_timeout). `Ok` means
+    /// that no other holder got the lock before this call.
     ///
     /// # Errors
     /// * As [`verify`](Self::verify).
-    /// * `Timeout`: the server did not answer within the unavailable timeout, or within 1 s if that
+    /// * `Timeout`: the server did not answer within `unavailable_timeout`, or within 1 s if that
     ///   is more.
     pub fn check(&self) -> Result<()> {
         self.handle().generation.check()?;
         self.core.clone().check(None).wait()
     }
 
-    /// Asks the server whether the lock is still held. Sends a message that has to come back within
-    /// `timeout`.
+    /// Asks the server whether the lock is still held, by sending a heartbeat that has to come back
+    /// within `timeout`.
     ///
     /// # Errors
-    /// * `Timeout`: the message did not come back in time. The lock may be lost, but the library
+    /// * `Timeout`: the heartbeat did not come back in time. The lock may be lost, but the library
     ///   does not give it up.
     /// * `Lost`: the lock was lost. Every call returns this until the next release or acquire.
     /// * `NotHeld`: the lock is not held.
@@ -369,8 +374,9 @@ impl Lock {
         self.handle().generation.is_ours().then_some(age)
     }
 
-    /// Returns how long the hold is still certain if the server falls silent now; `None` if the
-    /// lock is not held. The grace comes after this time. Does not block, and makes no system call.
+    /// Returns how long the lock would still count as held if the server became unresponsive now,
+    /// or `None` if the lock is not held. The grace period follows after this time. The call does
+    /// not block, and makes no system call.
     ///
     /// A connection that is reset, or a server that restarts, ends the hold earlier.
     pub fn certain_for(&self) -> Option<Duration> {
@@ -397,23 +403,25 @@ impl Lock {
         self.handle().set_tag(tag);
     }
 
-    /// For a program that runs its own leader election: says that the leader has lost this lock,
-    /// and that the next acquire tries to get it back. If the server refuses the login, that
-    /// acquire waits up to `connect_timeout` for new credentials, as a waiter does.
+    /// Tells the library that the leader has lost this lock, and that the next acquire tries to get
+    /// it back. This is for a program that runs its own leader election. If the server refuses the
+    /// login, that acquire waits up to `connect_timeout` for new credentials, as a waiter does.
     pub fn note_lost_term(&self) {
         self.handle().note_lost_term();
     }
 
-    /// Returns the fencing token of the exclusive grant that is held. It is higher than the token
-    /// of every grant before. Returns `None` if the option `fencing` is not set.
+    /// Returns the fencing token of the current exclusive hold. It is higher than the token of
+    /// every earlier hold, unless the server has lost its counter (see
+    /// [`fencing_clock`](crate::LockOptions::fencing_clock)). Returns `None` if the option
+    /// `fencing` is not set.
     pub fn fencing_token(&self) -> Option<u64> {
         self.handle().generation.check().ok()?;
         self.core.fencing_token()
     }
 
-    /// Returns the fencing token for one name of a [lock set](crate::Client::lock_set), which has
-    /// none as a whole. `None` if that name is not held exclusively, or if the option `fencing` is
-    /// not set.
+    /// Returns the fencing token of one lock in a [lock set](crate::Client::lock_set), since a set
+    /// has no token as a whole. Returns `None` if that lock is not held exclusively, or if the
+    /// option `fencing` is not set.
     pub fn fencing_token_of(&self, name: &str) -> Option<u64> {
         self.handle().generation.check().ok()?;
         self.core.certainty()?;
@@ -429,15 +437,16 @@ impl Lock {
         Error::new(Status::NotHeld, format!("{what}{cause}"))
     }
 
-    /// Returns the slot of a [semaphore](crate::Client::semaphore) that is held: 0 to one less than
-    /// its permits. No other holder has the same. `None` if no permit is held. Of several, it is
-    /// the lowest.
+    /// Returns the slot, which is the number of the [semaphore](crate::Client::semaphore) permit
+    /// that this object holds, or `None` if it holds no permit. Slots range from 0 to the number of
+    /// permits minus one, and no two holders have the same slot. If the object holds several
+    /// permits, the result is the lowest of their slots.
     pub fn slot(&self) -> Option<u32> {
         self.slots().first().copied()
     }
 
-    /// Returns all slots that are held, in their order. An acquire can
-    /// [`take`](crate::LockOptions::take) several.
+    /// Returns the slots of all permits that this object holds, in ascending order. An acquire can
+    /// [`take`](crate::LockOptions::take) several permits.
     pub fn slots(&self) -> Vec<u32> {
         self.core.slots()
     }

@@ -44,9 +44,9 @@ pub enum Status {
     Unsupported = 17,
     /// A fault of the library. Please report it.
     Internal = 18,
-    /// Some members of the lock do not answer, so the state of the lock is unknown.
+    /// The lock's state is unknown, because some of its holders or waiters do not answer.
     Unclear = 19,
-    /// The server cannot increase the key of the fencing counter.
+    /// The server cannot increment the counter that generates fencing tokens.
     Fence = 20,
     /// The TLS handshake with the server failed: because of a certificate or the version, or
     /// because the server has no TLS.

@@ -59,12 +59,13 @@ pub(crate) const NAMES: [&CStr; 17] = [
     c"stalled",
 ];
 
-/// The statistics of a client at one moment, counted since the client was made. All values except
-/// `held`, `waiting` and `stalled` only rise. A permit or a lock set counts as one lock.
+/// The statistics (metrics) of a client at one moment, counted since the client was created. All
+/// values except `held`, `waiting` and `stalled` only increase. A permit or a lock set counts as
+/// one lock.
 ///
-/// Each value is exact. If other threads work meanwhile, two values may be from slightly different
-/// moments. But a count never exceeds one that includes it: for example, `held` never exceeds
-/// `acquires`.
+/// Each value is exact, but if other threads are using the client, two values may be from slightly
+/// different moments. Even so, a count never exceeds one that includes it: for example, `held`
+/// never exceeds `acquires`.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Stats {
@@ -79,29 +80,29 @@ pub struct Stats {
     pub cancelled: u64,
     /// Acquires that ended with any other status, because the server could not be used.
     pub failed: u64,
-    /// Acquires that had to wait, and that got the lock when the holder or waiter before them
-    /// released it or gave up. The other acquires that waited and got the lock came after a member
-    /// that was reaped or vanished, or after portalocker, which leaves without a message.
+    /// Hand-overs: acquires that had to wait, and that got the lock when the holder or waiter ahead
+    /// of them released it or gave up. A wait is not counted if that holder or waiter was reaped or
+    /// vanished, or if it used Python's portalocker, which leaves without a message.
     pub hand_overs: u64,
     /// Held locks that were lost.
     pub losses: u64,
-    /// How often a holder with the option `reconnect` has kept its lock on a new connection.
+    /// Times that `reconnect` kept a held lock by moving it to a new connection.
     pub returns: u64,
-    /// Connections of silent members that this client has ended, in acquires and in
-    /// [`reap_silent`](crate::Client::reap_silent).
+    /// Connections of unresponsive holders and waiters that this client has reaped (disconnected),
+    /// in acquires and in [`reap_silent`](crate::Client::reap_silent).
     pub reaps: u64,
-    /// Health checks that were sent: at the health check interval, and by
+    /// Heartbeats (health checks) that were sent, both at the heartbeat interval and by
     /// [`verify`](crate::Lock::verify).
     pub health_checks: u64,
-    /// Connections that were made and logged in, including those for a single question.
+    /// Connections that were opened and logged in, including those for a single query.
     pub connections: u64,
     /// Locks that are held now.
     pub held: u64,
-    /// Acquires that are running now, whatever they wait for.
+    /// Acquires that are in progress, whatever they are waiting for.
     pub waiting: u64,
-    /// Acquires that are running now, cannot use the server, and go on trying.
+    /// Acquires that are retrying because they cannot use the server, for example during an outage.
     pub stalled: u64,
-    /// The waits of the acquires.
+    /// The wait times of the acquires.
     pub waits: Waits,
 }
 

@@ -3,9 +3,9 @@
 /// How bad a finding is. Ordered from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
-    /// The doctor has found no problem.
+    /// The check found no problem.
     Fine,
-    /// The doctor could not check this. That is not the same as good.
+    /// The property could not be checked, which does not mean that it is fine.
     Unclear,
     /// Locks work, but are in danger under load, or when something else fails.
     Warning,
@@ -17,7 +17,8 @@ pub enum Severity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The property: the name of a setting, the ACL rule of a right, or a word such as `role`.
+    /// The property: the name of a setting, the ACL rule for a permission, or a word such as
+    /// `role`.
     pub subject: String,
     /// How bad the finding is.
     pub severity: Severity,

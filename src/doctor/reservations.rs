@@ -49,10 +49,11 @@ const NEEDED: [&[&str]; 14] = [
 const TO_SEE: [&[&str]; 2] = [&["EXISTS", HOLD], &["HGETALL", HOLD]];
 
 impl Client {
-    /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond
-    /// [`examine`](Self::examine): the permissions of the user, the settings that end holds, the
-    /// times of a failover, and the pause of a new master. It runs the scripts of these options on
-    /// keys of its own, and removes those. In a cluster it asks the master of the lock.
+    /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond what
+    /// [`examine`](Self::examine) covers: the user's permissions, the server settings that can end
+    /// a hold, the failover times, and the recovery pause. The call runs the Lua scripts of these
+    /// options on keys of its own, and then removes those keys. In a cluster, it examines the
+    /// lock's master.
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.
@@ -61,7 +62,7 @@ impl Client {
     }
 
     /// Like [`examine_reconnect`](Self::examine_reconnect), for locks with the session timeout and
-    /// the grace of `options`.
+    /// the grace period of `options`.
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.

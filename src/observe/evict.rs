@@ -19,27 +19,28 @@ use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names};
 
 impl Client {
-    /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason
-    /// `Evicted`, and has its grace before the next grant. Its other locks stay. `Ok` means that no
-    /// hold from before the call is left, and no period of
-    /// [`hold_at_least`](crate::LockOptions::hold_at_least). To evict all holders of a semaphore
-    /// and end the periods of its slots, pass its name with the number of permits, such as
-    /// `gpu-permits-4`.
+    /// Evicts the holders of a lock, which takes the lock away from them, and returns those
+    /// holders. Each is notified of a loss with the reason `Evicted`, has its grace period before
+    /// another client gets the lock, and keeps its other locks. `Ok` means that no hold from before
+    /// the call remains, and no hold period ([`hold_at_least`](crate::LockOptions::hold_at_least)).
+    /// To evict all holders of a semaphore and end the hold periods of its slots, pass its name
+    /// with the number of permits, such as `gpu-permits-4`.
     ///
-    /// The call then ends a [stored pause](crate::Pause::is_stored), although the holder that the
-    /// pause protects may still run. If `name` is a semaphore without holders, it ends the stored
-    /// pauses of all its inner locks. The ordinary pause of a new master stays.
+    /// The call then ends an [extended recovery pause](crate::Pause::is_stored), even though the
+    /// holder that the extension protects may still be running. If `name` is a semaphore without
+    /// holders, the call does so for all the locks from which the semaphore is built. It does not
+    /// end the ordinary recovery pause.
     ///
-    /// The call takes longer than `timeout` in two cases. Members that do not answer are
-    /// [reaped](Self::reap_silent). A holder that cannot log in any more is disconnected, and the
-    /// call keeps others out while it stops.
+    /// The call takes longer than `timeout` in two cases: when it has to [reap](Self::reap_silent)
+    /// unresponsive holders or waiters, and when a holder can no longer log in. In the second case,
+    /// the call disconnects the holder, and keeps other clients out while that holder stops.
     ///
     /// # Errors
     /// * `Invalid`: the name is that of a semaphore with holders. The message names its slots.
-    /// * `Denied`: the user may not list or end connections. No hold has ended.
-    /// * `Unsupported`: a holder is portalocker, which cannot be told.
+    /// * `Denied`: the user may not list or kill connections. No hold has ended.
+    /// * `Unsupported`: a holder uses Python's portalocker, which cannot be notified.
     /// * `Unclear`: a holder has not confirmed its eviction within `timeout`, a holder is away, or
-    ///   silent members stay.
+    ///   unresponsive holders or waiters remain.
     /// * Any other status says why the server cannot be used.
     pub fn evict(&self, name: &str, timeout: Duration) -> Result<Evicted> {
         let (names, timeout) = (self.names_of(name)?, timeout.min(MAX_SPAN));

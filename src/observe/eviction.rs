@@ -35,13 +35,14 @@ const NO_WITNESS: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Evicted {
-    /// The holders that were told, and those whose periods were ended.
+    /// The holders that were notified of the loss, and those whose hold periods were ended.
     pub holders: Vec<Holder>,
-    /// How many silent members were reaped.
+    /// How many unresponsive holders and waiters were reaped (disconnected).
     pub reaped: usize,
-    /// The stored pause that was ended.
+    /// The [extended recovery pause](Pause::is_stored) that the call has ended.
     pub ended_pause: Option<Pause>,
-    /// The ordinary pause of a new master, which stays, as it was at the beginning of the call.
+    /// The ordinary recovery pause, as it was at the beginning of the call. An eviction does not
+    /// end it.
     pub pause: Option<Pause>,
 }
 

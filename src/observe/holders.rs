@@ -23,13 +23,14 @@ pub(super) const ASK_AGAIN: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Permits {
-    /// How many permits the semaphore has. Only its holders know that, so it is `None` without one.
-    /// If they differ, it is the greatest number.
+    /// How many permits the semaphore has. Only its holders know that, so this is `None` if there
+    /// is no holder. If the holders use different numbers, it is the greatest of them.
     pub total: Option<u32>,
-    /// The holders in the order of their [slots](Member::slot), those of a plain lock with the same
-    /// name, and then the waiters in their order.
+    /// The holders and waiters. The permit holders come first, in the order of their
+    /// [slots](Member::slot), then the holders of an ordinary lock with the same name, and then the
+    /// waiters in queue order.
     pub members: Vec<Member>,
-    /// The pause of a new master, as [`pause`](Client::pause) returns it.
+    /// The recovery pause, as [`pause`](Client::pause) returns it.
     pub pause: Option<Pause>,
 }
 
@@ -59,22 +60,25 @@ impl View {
 }
 
 impl Client {
-    /// Returns the holders and the waiters of a lock: holders first, then waiters in their order.
-    /// Changes nothing. The client keeps the connection for the next question, and up to
-    /// `pool_size` of them after concurrent calls.
+    /// Returns the holders of a lock, followed by its waiters in queue order. The call changes
+    /// nothing on the server. The client keeps the connection for the next query, and keeps up to
+    /// `pool_size` such connections after concurrent calls.
     ///
-    /// Of the waiters on one shared connection, those behind the first are left out.
+    /// If several acquires on one shared connection want the lock, those that wait behind the first
+    /// are left out.
     ///
     /// # Errors
-    /// * `Unclear`: some members do not answer within `timeout`, so the lock may be held.
-    /// * `Server`: no holder answers, and the server cannot show periods and reservations now, as
-    ///   while it loads its data.
+    /// * `Unclear`: some holders or waiters do not answer within `timeout`, so the lock may be
+    ///   held.
+    /// * `Server`: no holder answers, and the server cannot show hold periods and reservations at
+    ///   the moment, for example because it is loading its data.
     /// * Any other status says why the server cannot be used.
     pub fn holders(&self, name: &str, timeout: Duration) -> Result<Vec<Holder>> {
         Ok(self.members(name, timeout)?.into_iter().map(|member| member.holder).collect())
     }
 
-    /// Like [`holders`](Self::holders), with the database and the period of each.
+    /// Like [`holders`](Self::holders), but returns each holder and waiter as a [`Member`], which
+    /// adds its database and its hold period.
     ///
     /// # Errors
     /// As [`holders`](Self::holders).
@@ -84,9 +88,10 @@ impl Client {
         self.observe(&plain, timeout, ask)?.complete()
     }
 
-    /// Returns who holds the permits of a semaphore, and who waits for one. If none is held, the
-    /// members are those of the plain lock with this name. So the call also suits a name whose kind
-    /// is not known. Changes nothing.
+    /// Returns who holds the permits of a semaphore, and who waits for one. If no permit is held,
+    /// the call returns the holders and waiters of the ordinary lock with this name, so you can
+    /// also use it without knowing whether a name belongs to a lock or a semaphore. It changes
+    /// nothing on the server.
     ///
     /// # Errors
     /// As [`holders`](Self::holders).
@@ -146,9 +151,9 @@ impl Client {
         Ok(holders.take(places as usize).map(in_slot).collect())
     }
 
-    /// Returns the pause of a lock or a semaphore. The server records a pause only once it has
-    /// delayed an acquire. Until then, or if the user may not ask, the result is `None`. Pings
-    /// nobody, and changes nothing.
+    /// Returns the recovery pause of a lock or a semaphore. The server records a recovery pause
+    /// only once it has delayed an acquire. Until then, or if the user lacks the permission to ask,
+    /// the result is `None`. The call pings no holder or waiter, and changes nothing on the server.
     ///
     /// # Errors
     /// The name is invalid, or the server cannot be used.

@@ -30,26 +30,28 @@ const LAST_CHANCE: Duration = Duration::from_secs(1);
 pub struct LockInUse {
     /// Its name, without the prefix of the client.
     pub name: String,
-    /// Its holders, the one that has held it longest first.
+    /// Its holders, starting with the one that has held it longest.
     pub holders: Vec<Holder>,
-    /// For each of the holders, the period that it has begun.
+    /// For each of the holders, the hold period that it has started.
     pub periods: Vec<Option<Period>>,
     /// For each of the holders, whether it is [away](Member::away).
     pub away: Vec<bool>,
-    /// If it is a semaphore, the holders of a plain lock with the same name. They have no permit.
+    /// If it is a semaphore, the holders of an ordinary lock with the same name. They have no
+    /// permit.
     pub lock_holders: Vec<Member>,
     /// How many clients wait for it.
     pub waiters: u64,
-    /// How many members do not answer. Each of them may hold the lock.
+    /// How many of its holders and waiters are unresponsive (silent). Each of them may hold the
+    /// lock.
     pub silent: u64,
     /// How many permits it has, if it is a semaphore. Each holder then has one of them.
     pub permits: Option<u32>,
-    /// The name of the semaphore, if it is one of its inner locks.
+    /// The name of the semaphore, if this is one of the locks from which a semaphore is built.
     pub part_of: Option<String>,
 }
 
 impl LockInUse {
-    /// Returns the holders, each with its period and with whether it is away. The other fields of
+    /// Returns the holders, each with its hold period and whether it is away. The other fields of
     /// [`Member`] are not set.
     pub fn members(&self) -> impl Iterator<Item = Member> {
         let all = self.holders.iter().zip(&self.periods).zip(&self.away);
@@ -144,8 +146,9 @@ impl InnerLocks {
 pub struct Listing {
     /// The locks, in the order of their names.
     pub locks: Vec<LockInUse>,
-    /// Whether a database has too many keys to search, about 100,000. Locks that only a period or a
-    /// reservation keeps can then be missing. A pattern without wildcards needs no search.
+    /// Whether the list may be incomplete, because a database has too many keys to search (more
+    /// than about 100,000). Locks that stay taken only through a hold period or a reservation can
+    /// then be missing. A pattern without wildcards needs no search.
     pub is_truncated: bool,
     /// For the command: the pauses by name.
     #[doc(hidden)]
@@ -153,18 +156,20 @@ pub struct Listing {
 }
 
 impl Client {
-    /// Returns the locks in use whose names fit the pattern, in the order of their names. In a
-    /// cluster it asks all masters. The pattern is one of Redis, with `*`, `?`, `[a-z]` and `\`.
-    /// Locks outside the client's prefix or the user's channels are left out. It sends nothing to
-    /// other programs' channels, and changes nothing.
+    /// Returns the locks in use whose names match the pattern, sorted by name. In a cluster, the
+    /// call asks all masters. The pattern is a Redis glob pattern, with `*`, `?`, `[a-z]` and `\`.
+    /// Locks outside the client's prefix, or outside the channels that the Redis user may access,
+    /// are left out. The call sends nothing to other programs' channels, and changes nothing on the
+    /// server.
     ///
-    /// A semaphore has an entry under its name, beside those of its inner locks. `timeout` limits
-    /// each wait for a server, so a long list can take longer.
+    /// A semaphore is listed under its own name, in addition to the locks from which it is built.
+    /// `timeout` limits each wait for a server, so a long list can take longer.
     ///
     /// # Errors
     /// * `Invalid`: the pattern is empty, or longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES).
     /// * `Denied`: the user may not list channels.
-    /// * `Server`: a server cannot show periods and reservations now, as while it loads its data.
+    /// * `Server`: a server cannot show hold periods and reservations at the moment, for example
+    ///   because it is loading its data.
     /// * Any other status says why a server cannot be used.
     pub fn list(&self, pattern: &str, timeout: Duration) -> Result<Vec<LockInUse>> {
         Ok(self.listing(pattern, timeout)?.locks)

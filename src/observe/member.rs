@@ -7,24 +7,26 @@ use crate::protocol::{
     ForeignStanding, HolderId, MemberId, Mode, Standing, State, announced_in, wire,
 };
 
-/// A holder or a waiter, with what it says of itself.
+/// A holder or a waiter, as it describes itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// The holder id: 32 hex digits, or `legacy-N` for a member that sends no id.
+    /// The holder ID: 32 hex digits, or `legacy-N` for a client that sends no ID.
     pub id: String,
     /// The mode in which it holds the lock; `None` while it waits.
     pub mode: Option<Mode>,
     /// The mode that it wants or holds; `None` if it does not say.
     pub wants: Option<Mode>,
-    /// The state of the member. For a foreign reader the library cannot tell whether it holds the lock
-    /// already.
+    /// Whether it is waiting, holds the lock, or is leaving. For a reader that uses Python's
+    /// portalocker, the library cannot tell whether it already holds the lock.
     pub state: State,
-    /// Whether it has won an election among foreign waiters; `None` if it does not say.
+    /// Whether it has announced that it is next in line for the lock, in the protocol that this
+    /// library shares with Python's portalocker; `None` if it does not say. This is unrelated to
+    /// leader election.
     pub elected: Option<bool>,
-    /// Whether it is portalocker 3.2.0 or older, which sends no record and always holds
-    /// exclusively.
+    /// Whether it uses Python's portalocker 3.2.0 or older, which reports nothing about itself and
+    /// always holds the lock exclusively.
     pub legacy: bool,
-    /// Whether it is a foreign member, which does not know the queue: portalocker, any version.
+    /// Whether it uses any version of Python's portalocker, which does not take part in the queue.
     pub foreign: bool,
     /// The name of its host; `None` if it does not say.
     pub host: Option<String>,
@@ -38,8 +40,9 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Returns how long the member may be silent before a waiter ends its connection: its session
-    /// timeout plus its grace. `None` if it announces no time.
+    /// Returns how long this holder or waiter may be unresponsive before a waiter reaps
+    /// (disconnects) it, which is its session timeout plus its grace period. Returns `None` if it
+    /// reports no such time.
     pub fn reap_after(&self) -> Option<Duration> {
         if self.foreign {
             return None;
@@ -55,22 +58,24 @@ impl Holder {
     }
 }
 
-/// A holder or a waiter, and the database that it uses.
+/// A holder or a waiter, with details that [`Holder`] lacks, such as its database and its hold
+/// period. Wherever a name in this API says *member*, it means a holder or a waiter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// What the member says of itself.
+    /// What the holder or waiter reports about itself.
     pub holder: Holder,
-    /// The database of its fencing counter; `None` if it does not say. Members with different
-    /// databases share the lock, but their fencing tokens cannot be compared.
+    /// The Redis database that contains its counter for fencing tokens; `None` if it does not say.
+    /// Clients that use different databases share the lock, but their fencing tokens cannot be
+    /// compared.
     pub database: Option<i64>,
-    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation
-    /// keeps the lock until it returns, or until the reservation expires. It is also true if only
-    /// its [`period`](Self::period) is left.
+    /// Whether it is away: a holder with the option `reconnect` that does not answer. Its
+    /// reservation keeps the lock until it reconnects, or until the reservation time runs out. This
+    /// field is also true if the lock stays taken only because of its [hold period](Self::period).
     pub away: bool,
     /// The slot whose permit it holds, in the result of [`permits`](crate::Client::permits).
     pub slot: Option<u32>,
-    /// The period that it has begun as a holder.
+    /// The hold period that it has started as a holder.
     pub period: Option<Period>,
 }
 

@@ -8,19 +8,21 @@ use crate::protocol::shape::Role;
 use crate::protocol::{Mode, Names};
 use crate::redis::resp::{PauseLeft, rule};
 
-/// The time in which a server that has started or become master grants a lock to nobody new, so
-/// that holders with [`reconnect`](crate::LockOptions::reconnect) can return. An observer sees a
-/// pause only once it has delayed an acquire.
+/// A recovery pause: the time for which acquires with [`reconnect`](crate::LockOptions::reconnect)
+/// wait after a restart or failover, so that earlier holders can reconnect. A query shows a
+/// recovery pause only once it has delayed an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pause {
-    /// Its latest end, in milliseconds since the Unix epoch by the server's clock.
+    /// The latest time at which the recovery pause ends, in milliseconds since the Unix epoch by
+    /// the server's clock.
     pub ends_ms: u64,
     /// The time that was left until `ends_ms` when the server answered.
     pub left: Duration,
-    /// Whether a member has extended the pause on the server, for a holder with a longer session
-    /// timeout or grace. Such a pause also delays acquires without `reconnect`, and
-    /// [`evict`](crate::Client::evict) ends it.
+    /// Whether this is an extended recovery pause: a client has stored an extension on the server,
+    /// to protect an earlier holder with a longer session timeout or grace period. An extended
+    /// recovery pause also delays acquires without `reconnect`, and [`evict`](crate::Client::evict)
+    /// ends the extension.
     pub is_stored: bool,
 }
 

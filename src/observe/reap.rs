@@ -21,24 +21,26 @@ pub(super) const LONGEST_REAP: Duration = Duration::from_secs(60);
 /// The result of [`reap_silent`](crate::Client::reap_silent).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reaped {
-    /// How many members answered.
+    /// How many holders and waiters answered.
     pub alive: usize,
-    /// How many connections were ended.
+    /// How many connections of unresponsive holders and waiters were killed.
     pub killed: usize,
 }
 
 impl Client {
-    /// Ends the connections of all holders and waiters of a lock or a semaphore that do not answer
-    /// a ping in time. They have four fifths of `timeout` to answer. Ends only connections that
-    /// have exactly the name of such a member.
+    /// Reaps the unresponsive (silent) holders and waiters of a lock or a semaphore: it
+    /// disconnects, with `CLIENT KILL`, those that do not answer a ping within four fifths of
+    /// `timeout`. It kills only connections whose name exactly matches that of such a holder or
+    /// waiter.
     ///
-    /// A silent member that announces a longer time gets that time, and the call takes so much
-    /// longer.
+    /// An unresponsive client whose session timeout plus grace period is longer gets that longer
+    /// time to answer, and the call takes correspondingly longer.
     ///
     /// # Errors
-    /// * `Unclear`: a silent member announces more than a minute and more than `timeout`, or the
-    ///   call's own messages do not come back. No connection was ended.
-    /// * `Denied`: the user has no permission to list or to end connections.
+    /// * `Unclear`: an unresponsive client's session timeout plus grace period exceeds both a
+    ///   minute and `timeout`, or the call's own messages do not come back. No connection was
+    ///   killed.
+    /// * `Denied`: the user has no permission to list or to kill connections.
     /// * Any other status says why the server cannot be used.
     pub fn reap_silent(&self, name: &str, timeout: Duration) -> Result<Reaped> {
         let plain = self.names_of(name)?;

@@ -22,13 +22,15 @@ const MAX_SHOWN: usize = 5;
 /// fleet's shared connections would exceed the limit for unwritten commands.
 const COUNTED_AT_ONCE: usize = 4_000;
 
-/// Subscribers of a lock channel that answer no ping and do not have the name of a member. Each of
-/// them counts as a member. So no client can get the lock as long as they are subscribed.
+/// Other programs that are subscribed to a lock's pub/sub channel, such as a `redis-cli subscribe`.
+/// They answer no ping, and their connections are not named like those of holders and waiters. Each
+/// of them still counts as a possible holder, so no client can get the lock as long as they are
+/// subscribed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnknownSubscribers {
-    /// How many there are. Members that answer, and members that
-    /// [`reap_silent`](crate::Client::reap_silent) can end, do not count.
+    /// The number of unknown subscribers. It does not include holders and waiters that answer, or
+    /// unresponsive ones that [`reap_silent`](crate::Client::reap_silent) can disconnect.
     pub count: u64,
     /// Connections that may be these unknown subscribers. Each is subscribed to some channel, but
     /// the server does not say to which.
@@ -37,7 +39,8 @@ pub struct UnknownSubscribers {
     pub refusal: Option<String>,
 }
 
-/// A connection that may be subscribed to a lock channel without being a member.
+/// A connection that may belong to one of a lock's [`UnknownSubscribers`]. It has nothing to do
+/// with leader election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Candidate {
@@ -98,9 +101,10 @@ impl Silence {
 }
 
 impl Client {
-    /// Finds subscribers of a lock channel that answer no ping and do not have the name of a
-    /// member, for example `redis-cli subscribe`. Changes nothing. Takes a round trip if all
-    /// members answer, and else up to about four fifths of `timeout`.
+    /// Finds subscribers of a lock's pub/sub channel that answer no ping, and whose connections are
+    /// not named like those of holders and waiters, for example a `redis-cli subscribe`. The call
+    /// changes nothing on the server. It takes one round trip if all subscribers answer, and
+    /// otherwise up to about four fifths of `timeout`.
     ///
     /// # Errors
     /// The status says why the server cannot be used.

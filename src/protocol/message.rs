@@ -4,31 +4,33 @@ use std::num::NonZeroU32;
 
 use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 
-/// The mode in which a member wants or holds a lock.
+/// The mode in which a client holds a lock or waits for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mode {
-    /// The member holds together with other readers.
+    /// The mode of a reader, which holds the lock together with other readers.
     Shared,
-    /// The member holds alone.
+    /// The mode of a writer, which holds the lock alone.
     Exclusive,
 }
 
 impl Mode {
-    /// Tells whether a member in this mode and one in the mode `other` may hold at the same time.
+    /// Returns whether a client in this mode and one in the mode `other` may hold the lock at the
+    /// same time.
     pub fn admits(self, other: Mode) -> bool {
         self == Mode::Shared && other == Mode::Shared
     }
 }
 
-/// The state of a member that knows the queue.
+/// The state of a holder or waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum State {
-    /// The member waits. It has promised to give way to each member that asks and has a lower id.
+    /// The client is waiting for the lock. If it uses this library, it has promised to give way to
+    /// any client with a lower holder ID that asks.
     Waiting,
-    /// The member holds the lock.
+    /// The client holds the lock.
     Held,
-    /// The member has sent its `UNSUBSCRIBE`. It still answers, because a probe may have counted
-    /// it.
+    /// The client has released the lock or stopped waiting, and has sent its `UNSUBSCRIBE`. It
+    /// still answers, because a client that pinged the lock may have counted it as a subscriber.
     Leaving,
 }
 

@@ -15,24 +15,28 @@ use crate::runtime::{Awaiting, KeepAlive, spawn};
 /// How long the server has to confirm a resignation.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a candidate is told.
+/// A notification that a campaign sends to its callback. A *term* is one process's uninterrupted
+/// time as the leader.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Term {
-    /// The candidate is the leader now.
+    /// A term has begun: this process is now the leader.
     Began {
         /// The fencing token, with the option `fencing`.
         token: Option<u64>,
     },
-    /// The candidate has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
+    /// The leader has lost the lock, and has its grace period to stop. It campaigns again when the
+    /// callback has returned.
     Lost(Loss),
-    /// The term ends because the candidate resigns. It still leads until the callback has returned.
+    /// The term is ending because the leader resigns. It remains the leader until the callback has
+    /// returned.
     Resigned,
     /// The campaign has ended with this error, for example a timeout or a refused login.
     Failed(Error),
 }
 
-/// A candidate in an election. Dropping it resigns. All threads can use it.
+/// This process's campaign in a leader election, during which it is either the leader or a standby.
+/// It is thread-safe, and dropping it resigns.
 #[derive(Debug)]
 pub struct Election {
     lock: Arc<Lock>,
@@ -45,12 +49,13 @@ pub struct Election {
 }
 
 impl Client {
-    /// Campaigns for the lead, which is the lock with this name, and returns at once. After each
-    /// loss it campaigns again. `wait` limits each campaign; usually it is [`Wait::Forever`]. The
-    /// label of the options is what [watchers](Self::watch_leader) see.
+    /// Starts a campaign to become the leader, which is the holder of the lock with this name, and
+    /// returns at once. After each loss, the campaign waits for the lock again. `wait` limits each
+    /// of these waits, and is usually [`Wait::Forever`]. A [leader watch](Self::watch_leader) sees
+    /// the label that is set in the options.
     ///
-    /// `tell` runs on a thread of the election. It should return soon: the end of a term is told
-    /// only after that.
+    /// The callback `tell` runs on the election's own thread. It should return quickly, because it
+    /// cannot be notified of the end of a term until its previous call has returned.
     ///
     /// # Errors
     /// * `Invalid`: the mode of the options is shared.
@@ -91,15 +96,15 @@ impl Client {
 }
 
 impl Election {
-    /// Returns whether the candidate is the leader, like [`Lock::is_held`].
+    /// Returns whether this process is the leader, like [`Lock::is_held`].
     pub fn is_leader(&self) -> bool {
         self.lock.is_held()
     }
 
-    /// Stops campaigning, and gives up the lead if this candidate has it. Waits until the
-    /// election's callback has been told and the lock is released. To avoid a deadlock, it does not
-    /// wait if it is called from that callback, or from another callback that the election's
-    /// callback is waiting for.
+    /// Ends the campaign, and releases the lock if this process is the leader. The call waits until
+    /// the election's callback has been notified and the lock is released. To avoid a deadlock, it
+    /// does not wait if it is called from that callback, or from another callback that the
+    /// election's callback is waiting for.
     pub fn resign(&self) {
         if self.lock.check_process().is_err() {
             return;

@@ -65,8 +65,8 @@ pub enum EventKind {
     Acquired(Result<()>),
     /// A held lock is lost. If an event reports the grant, that event comes first.
     Lost(Loss),
-    /// An acquire of this lock has ended the connection of a silent member. The text is the
-    /// member's id, if it is known.
+    /// An acquire of this lock has reaped (disconnected) an unresponsive holder or waiter. The
+    /// string is that client's holder ID, if it is known.
     Reaped(Option<String>),
     /// An acquire has a problem with the server and continues. Reported once for each kind of
     /// problem.
