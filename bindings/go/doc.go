@@ -1,8 +1,8 @@
-// Package portalock provides distributed locks over a Redis server. A lock is held by a live subscription, not by a key
-// that expires, so there is no lease to renew. If the process of the holder dies, the lock is free at once, unless
-// [WithReconnect] or [WithHoldAtLeast] keeps it taken.
+// Package portalock provides distributed locks on Redis. A lock is held by a live subscription, not by a key that
+// expires, so there is no lease to renew. If the holder's process dies, the lock is free at once, unless a reservation
+// ([WithReconnect]) or a hold period ([WithHoldAtLeast]) keeps it taken.
 //
-// A [Client] has the connections to a server, and a [Mutex] is a lock on it:
+// A [Client] manages the connections to a server, and a [Mutex] is a lock object, your handle for one named lock:
 //
 //	client, err := portalock.NewClient("redis://127.0.0.1:6379")
 //	...
@@ -12,21 +12,25 @@
 //		return report(ctx) // ctx ends when the lock is lost
 //	})
 //
-// Waiters get the lock in the order in which they came. This holds across processes and languages. A
-// goroutine that waits uses no thread of the operating system.
+// Waiters get the lock in the order in which they arrived, across processes and languages. A waiting goroutine does not
+// tie up an operating system thread.
+//
+// docs/concepts.md explains how the locks work, and docs/glossary.md defines the terms that this reference uses.
 //
 // # Loss
 //
 // A held lock can be lost: the server restarts, the network fails, or a person ends the connection. Then the
 // channel of [Mutex.Lost] is closed, [Mutex.WithLock] ends its context, and [Mutex.Unlock] returns [ErrLost].
 //
-// If the network falls silent, the lock counts as lost after the session timeout ([WithSessionTimeout]). The program
-// then has a further time, the grace ([WithGrace]), to stop its work before another client can get the lock.
+// The library's keep-alive thread sends heartbeats through Redis for every held lock. If none comes back within the
+// session timeout ([WithSessionTimeout]), the lock counts as lost. Your program then has the grace period ([WithGrace])
+// to stop its work. Only after that does a waiter reap the unresponsive holder, which means that it disconnects the
+// holder and can take the lock.
 //
-// A holder that stalls for a while may notice the loss too late, when another holder already works. A resource is safe
-// from this if it refuses old values of [Hold.FencingToken]. A [Hold] stands for one grant, and comes from
-// [Mutex.Acquire] or [HoldOf]. Do not ask the Mutex for the token: a goroutine that asks after its lock was lost can
-// get the token of the next holder.
+// A holder that stalls may notice the loss too late, when another holder is already working. A resource can protect
+// itself by rejecting writes that carry an old fencing token ([Hold.FencingToken]). A [Hold] represents one use of a
+// lock, from its acquisition to its release or loss, and comes from [Mutex.Acquire] or [HoldOf]. Do not ask the Mutex
+// for the token, because a goroutine that asks after its lock was lost can get the next holder's token.
 //
 // # Errors
 //

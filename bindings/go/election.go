@@ -10,10 +10,10 @@ import (
 	"unsafe"
 )
 
-// Campaign takes part in a leader election, in which the holder of this lock is the leader. Each time it gets the lock,
-// a term begins, and Campaign calls lead as [Mutex.WithLock] would: the context of lead ends when the lock is lost.
-// After a loss, Campaign ignores what lead returns, and waits for the lock again. A term also counts as lost if Held or
-// CertainFor has reported during the term that the lock is not held.
+// Campaign takes part in a leader election, in which the holder of this lock is the leader and the waiters are
+// standbys. Each time it gets the lock, a term begins, and Campaign calls lead as [Mutex.WithLock] would: the context
+// of lead ends when the lock is lost. After a loss, Campaign ignores what lead returns, and waits for the lock again. A
+// term also counts as lost if Held or CertainFor has reported during the term that the lock is not held.
 //
 // To resign, end ctx, or return from lead while the lock is still held. Campaign then returns what WithLock returns. It
 // also returns if an acquire fails, with the error of [Mutex.Lock].
@@ -29,10 +29,10 @@ func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) er
 	}
 }
 
-// WatchLeader calls f with the holder of the lock, once at the start and then within a second of each change, until ctx
-// ends. The holder is nil without an error only if nobody leads. While the leader is not known, f gets the reason in
-// err, and WatchLeader keeps watching. The reason is [ErrUnclear] if holders or waiters do not answer, and otherwise
-// says why the server cannot be used.
+// WatchLeader runs a leader watch until ctx ends: it calls f with the holder of the lock, once at the start and then
+// within a second of each change. The holder is nil without an error only if there is no leader. While the leader is
+// unknown, f gets the reason in err, and WatchLeader keeps watching. The reason is [ErrUnclear] if holders or waiters
+// do not answer, and otherwise says why the server cannot be used.
 //
 // WatchLeader returns the error of ctx, [ErrClosed], or an error that a retry cannot help with. It uses a connection
 // and two threads of the operating system.

@@ -48,7 +48,7 @@ var (
 	ErrLocked error = StatusLocked
 	// ErrActive: the C library was asked to acquire a lock object that is already being acquired, or is held.
 	ErrActive error = StatusActive
-	// ErrNotHeld: the caller does not hold the lock, or has asked for a fencing token that its grant does not have.
+	// ErrNotHeld: the caller does not hold the lock, or has asked for a fencing token that its hold does not have.
 	ErrNotHeld error = StatusNotHeld
 	// ErrLost: the lock was held, and was lost before its release.
 	ErrLost error = StatusLost

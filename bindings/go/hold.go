@@ -11,9 +11,10 @@ import (
 	"unsafe"
 )
 
-// Hold is one grant of a lock, a lock set or a semaphore. Its methods concern only this grant, even after the same
-// Mutex was acquired again. The methods of [Mutex] cannot promise that, so use a Hold if the Mutex has the option
-// [WithFencing] or [WithHoldAtMost]. All goroutines can use the same Hold.
+// Hold is one use of a lock, a lock set or a semaphore, from its acquisition to its release or loss. Its methods act
+// only on this hold, even after the same Mutex has been acquired again. The methods of [Mutex] cannot promise that, so
+// use a Hold if the Mutex has the option [WithFencing] or [WithHoldAtMost]. A Hold is safe for concurrent use by
+// multiple goroutines.
 //
 // Release a Hold even after its lock was lost. Until the release, its Mutex is in use: the next acquire waits, or is
 // refused. Only the time limit of [WithHoldAtMost] makes the Mutex available again without a release.
@@ -33,8 +34,8 @@ type Hold struct {
 	outer *Hold
 }
 
-// Acquire is like [Mutex.Lock], and returns the Hold of the grant. Release the lock with [Hold.Release], because
-// [Mutex.Unlock] cannot release a Hold. Call Release after a loss too, or the next acquire of this Mutex waits for it.
+// Acquire is like [Mutex.Lock], but returns a [Hold]. Release the lock with [Hold.Release], because [Mutex.Unlock]
+// cannot release a Hold. Call Release after a loss too, or the next acquire of this Mutex waits for it.
 func (m *Mutex) Acquire(ctx context.Context) (*Hold, error) {
 	return m.acquire(ctx, C.PL_MODE_EXCLUSIVE, forHandle)
 }
@@ -100,13 +101,13 @@ func (h *Hold) addTo(ctx context.Context) context.Context {
 	return context.WithValue(ctx, holdKey{}, h)
 }
 
-// Release releases this grant, as [Mutex.Unlock] does. After a loss it fails with [ErrLost]. A second call fails too,
-// and releases nothing. If you call Release inside [Mutex.WithLock], the release at the end of WithLock is such a
-// second call. So WithLock then fails, with [ErrNotHeld] unless the lock was lost or the Mutex closed.
+// Release ends this hold and releases the lock, as [Mutex.Unlock] does. After a loss it fails with [ErrLost]. A second
+// call fails too, and releases nothing. If you call Release inside [Mutex.WithLock], the release at the end of WithLock
+// is such a second call, so WithLock fails, with [ErrNotHeld] unless the lock was lost or the Mutex was closed.
 func (h *Hold) Release() error { return h.release(false) }
 
-// ReleaseUnused releases this grant and removes its period of [WithHoldAtLeast], as [Mutex.UnlockUnused] does. The
-// period stays if the Mutex has been acquired again since this grant.
+// ReleaseUnused releases the lock and ends the hold period ([WithHoldAtLeast]) of this hold, as [Mutex.UnlockUnused]
+// does. The hold period stays in force if the Mutex has been acquired again since this hold.
 func (h *Hold) ReleaseUnused() error { return h.release(true) }
 
 func (h *Hold) release(unused bool) error {
@@ -119,7 +120,7 @@ func (h *Hold) release(unused bool) error {
 	return h.mutex.core.unlock(releaseCall{own: h.held, byHandle: true, unused: unused})
 }
 
-// Lost returns a channel that is closed when this grant is lost, or when its Mutex is closed during the grant. A
+// Lost returns a channel that is closed when this hold is lost, or when its Mutex is closed during the hold. A
 // successful release does not close the channel. Keep a reference to the Hold while you wait, or the garbage collector
 // may close its [Mutex].
 func (h *Hold) Lost() <-chan struct{} {
@@ -129,7 +130,7 @@ func (h *Hold) Lost() <-chan struct{} {
 	return h.held.ended()
 }
 
-// Held returns whether this grant is still held, as far as this process knows. See [Mutex.Held].
+// Held returns whether this hold still has the lock, as far as this process knows. See [Mutex.Held].
 func (h *Hold) Held() bool {
 	defer runtime.KeepAlive(h.mutex)
 	c := h.mutex.core
@@ -138,19 +139,20 @@ func (h *Hold) Held() bool {
 	return c.held == h.held && c.tell(bool(C.pl_lock_is_held(c.handle)))
 }
 
-// Verify asks the server whether this grant is still held. See [Mutex.Verify].
+// Verify asks the server whether this hold still has the lock. See [Mutex.Verify].
 func (h *Hold) Verify(ctx context.Context) error {
 	defer runtime.KeepAlive(h.mutex)
 	return h.mutex.core.verify(ctx, h.held)
 }
 
-// FencingToken returns the token of this grant. It fails with [ErrNotHeld] after a loss or a release, for a reader, and
-// without [WithFencing]. It fails with [ErrClosed] after Close, and after the release of a semaphore's Hold. A
-// semaphore has separate tokens for each slot, and the result is that of the lowest slot in [Hold.Slots].
+// FencingToken returns the fencing token of this hold. It fails with [ErrNotHeld] after a loss or a release, for a
+// reader, and without [WithFencing]. It fails with [ErrClosed] after Close, and after the release of a semaphore's
+// Hold. Each slot of a semaphore has its own sequence of tokens, and the result belongs to the lowest slot in
+// [Hold.Slots].
 //
-// Every exclusive grant gets a higher token than all grants before it, also those of other processes and languages,
-// unless the server loses its counter: see [WithFencingClock]. A resource can remember the highest token that it has
-// seen, and refuse lower ones. Then a holder that acts late does no harm.
+// Every exclusive hold gets a higher token than all earlier holds, including those in other processes and languages,
+// unless the server loses its counter (see [WithFencingClock]). A resource can remember the highest token that it has
+// seen and reject lower ones, so that a former holder's late write does no harm.
 func (h *Hold) FencingToken() (uint64, error) {
 	defer runtime.KeepAlive(h.mutex)
 	return h.mutex.core.token(h.held, nil)
@@ -162,8 +164,8 @@ func (h *Hold) FencingTokenOf(name string) (uint64, error) {
 	return h.mutex.core.token(h.held, &name)
 }
 
-// Slots returns the numbers of the permits that a semaphore has granted, in ascending order. It returns nil for a lock
-// or a lock set.
+// Slots returns the slots, which are the numbers of the semaphore permits that this hold has, in ascending order. It
+// returns nil for a lock or a lock set.
 func (h *Hold) Slots() []int { return cloneSlice(h.slots) }
 
 // token returns the fencing token of the grant own, or of the present grant if own is nil. It fails with ErrNotHeld if

@@ -33,41 +33,40 @@ const (
 	StateLeaving State = C.PL_STATE_LEAVING
 )
 
-// Holder describes a member of a lock, which is a client that holds the lock or waits for it. The fields have what the
-// member reports about itself. Later versions may add fields.
+// Holder describes a client that holds a lock or waits for it. The fields contain what that client reports about
+// itself. Later versions may add fields.
 type Holder struct {
-	// ID is the holder id: 32 hex digits, or "legacy-N" for a member that sends no id.
+	// ID is the holder ID: 32 hex digits, or "legacy-N" for a client that sends no ID.
 	ID string
-	// Mode is the mode in which the member holds the lock. Wants is the mode that it has asked for, whether it holds
-	// the lock or still waits.
+	// Mode is the mode in which the client holds the lock. Wants is the mode that it has asked for, whether it holds
+	// the lock or is still waiting.
 	Mode, Wants Mode
-	// State says whether the member waits, holds the lock, or is leaving.
+	// State says whether the client is waiting, holds the lock, or is leaving.
 	State State
-	// Foreign is true if the member uses the Python library portalocker. Legacy is true if it uses version 3.2.0 or
-	// older.
+	// Foreign is true if the client uses Python's portalocker. Legacy is true if it uses portalocker 3.2.0 or older.
 	Legacy, Foreign bool
-	// Host is the member's host name, and Label is its text from [WithLabel]. Each is empty if the member does not
-	// report it.
+	// Host is the client's host name, and Label is its label ([WithLabel]). Each is empty if the client does not report
+	// it.
 	Host, Label string
-	// PID is the member's process id, or -1 if the member does not report it.
+	// PID is the client's process ID, or -1 if the client does not report it.
 	PID int64
-	// Since is when the member entered its State, by its own clock; zero if the member does not report it.
+	// Since is when the client entered its State, by its own clock. It is zero if the client does not report it.
 	Since time.Time
-	// ReapAfter is how long the member may be silent before a waiter ends its connection: its session timeout plus its
-	// grace. It is zero if the member announces no such time.
+	// ReapAfter is how long the client may be unresponsive before a waiter reaps (disconnects) it, which is its session
+	// timeout plus its grace period. It is zero if the client reports no such time.
 	ReapAfter time.Duration
 	// Away is true for a holder with [WithReconnect] that does not answer. A reservation on the server keeps the lock
-	// for that holder until it reconnects, or until the reservation expires. [Client.Holders] and [Client.Permits] also
-	// set Away whenever PeriodOnly is true.
+	// for that holder until it reconnects, or until the reservation time runs out. [Client.Holders] and
+	// [Client.Permits] also set Away whenever PeriodOnly is true.
 	Away bool
-	// Slot is the number of the permit that the member holds, if the member is one of the Holders in a result of
+	// Slot is the number of the permit that the client holds, if the client is one of the Holders in a result of
 	// [Client.Permits]. Otherwise Slot is -1.
 	Slot int
-	// PeriodEnds is when the member's period of [WithHoldAtLeast] ends, by the server's clock; zero if the member has
-	// no period.
+	// PeriodEnds is when the client's hold period ([WithHoldAtLeast]) ends, by the server's clock. It is zero if the
+	// client has no hold period.
 	PeriodEnds time.Time
-	// PeriodOnly is true if the lock stays taken only because of the member's period of [WithHoldAtLeast]. The member
-	// does not answer, and has no reservation of [WithReconnect] with which it could come back.
+	// PeriodOnly is true if the lock stays taken only because of the client's hold period ([WithHoldAtLeast]). The
+	// client does not answer, and has no reservation ([WithReconnect]) with which it could reconnect.
 	PeriodOnly bool
 }
 

@@ -19,9 +19,9 @@ type SetEntry struct {
 	Mode Mode
 }
 
-// NewLockSet makes a Mutex that holds all these locks or none: 1 to 256 names. A repeated name counts once, and is
-// exclusive if one of its entries is. NewLockSet sends nothing to the server. It fails with [ErrInvalid] or
-// [ErrClosed].
+// NewLockSet creates a lock set, which is a Mutex that acquires either all of these locks or none. A set has 1 to 256
+// names. A repeated name counts once, and is exclusive if any [SetEntry] with that name is. NewLockSet does not contact
+// the server. It fails with [ErrInvalid] or [ErrClosed].
 //
 // Lock sets never deadlock with each other, and do not starve. If one lock is lost, the whole set is lost. Each name
 // has its own mode, so RLock and RAcquire fail with [ErrInvalid]. [Mutex.Name] returns the name that sorts first by
@@ -64,8 +64,8 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 
 // FencingTokenOf is [Mutex.FencingToken] for one name of a lock set.
 //
-// Deprecated: Use [Hold.FencingTokenOf]. With this method, a goroutine that asks after its grant has ended can get the
-// token of the next holder.
+// Deprecated: Use [Hold.FencingTokenOf]. With this method, a goroutine that asks after its hold has ended can get the
+// next holder's fencing token.
 func (m *Mutex) FencingTokenOf(name string) (uint64, error) {
 	defer runtime.KeepAlive(m)
 	return m.core.token(nil, &name)

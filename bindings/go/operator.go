@@ -15,8 +15,8 @@ type LockInUse struct {
 	Name string
 	// Holder is the holder that has held the lock longest; nil if no holder has answered.
 	Holder *Holder
-	// Holders and Waiters count the clients that hold the lock and that wait for it. Silent counts the clients that do
-	// not answer, which may hold the lock too.
+	// Holders and Waiters count the clients that hold the lock and that wait for it. Silent counts the unresponsive
+	// clients, which may hold the lock too.
 	Holders, Waiters, Silent int
 	// Permits is the number of permits if this is a semaphore, and else 0. For a semaphore, Holders counts the permits
 	// in use.
@@ -30,15 +30,15 @@ type LockInUse struct {
 type Listing struct {
 	// Locks are in the order of their names.
 	Locks []LockInUse
-	// Truncated is true if a database has too many keys to search, about 100,000. The list can then lack locks that
-	// have no connected holder, and stay taken only through [WithHoldAtLeast] or [WithReconnect]. A pattern without
-	// wildcards needs no search.
+	// Truncated is true if a database has too many keys to search (more than about 100,000). The list can then lack
+	// locks that have no connected holder, and stay taken only through a hold period ([WithHoldAtLeast]) or a
+	// reservation ([WithReconnect]). A pattern without wildcards needs no search.
 	Truncated bool
 }
 
-// List returns the locks in use whose names fit a pattern of Redis, such as "*", in the order of their names. In a
-// cluster it asks all masters. It fails with [ErrDenied] if the user may not list channels. If ctx has no deadline,
-// List gives up when the server is silent for about 9 s. [Client.Listing] also says whether the list was cut short.
+// List returns the locks in use whose names match a Redis glob pattern, such as "*", sorted by name. In a cluster it
+// asks all masters. It fails with [ErrDenied] if the user may not list channels. If ctx has no deadline, List gives up
+// when the server has been unresponsive for about 9 s. [Client.Listing] also says whether the list was cut short.
 func (c *Client) List(ctx context.Context, pattern string) ([]LockInUse, error) {
 	listing, err := c.Listing(ctx, pattern)
 	return listing.Locks, err
@@ -85,16 +85,18 @@ func (l Listing) clone() Listing {
 	return l
 }
 
-// Evict takes a lock away from its holders, and returns their number. Each holder is told of a loss, has the time of
-// [WithGrace] to stop before the next grant, and keeps its other locks. Evict ends the connections of holders and
-// waiters that do not answer.
+// Evict takes a lock away from its holders, and returns how many it has evicted. Each holder is notified of a loss, has
+// its grace period ([WithGrace]) to stop before another client gets the lock, and keeps its other locks. Evict reaps
+// (disconnects) holders and waiters that are unresponsive.
 //
-// It fails with [ErrDenied] if the user may not list or end connections, with [ErrUnsupported] if the holder uses
-// Python's portalocker, and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about
-// 4.4 s to confirm. If a holder does not answer and its session timeout plus grace period exceed a minute, nine tenths
-// of the time until the deadline have to cover them. For a semaphore it fails with [ErrInvalid], and the message names
-// the locks of the single permits, which can be evicted. Evict also fails as [Client.Holders] does, for example if the
-// server cannot be used. An eviction that has begun goes on after ctx is cancelled.
+// It fails with [ErrDenied] if the user may not list or kill connections, with [ErrUnsupported] if the holder uses
+// Python's portalocker, and with [ErrUnclear] if a holder does not confirm the eviction. If ctx has no deadline,
+// holders have about 4.4 s to confirm. To evict an unresponsive holder whose session timeout plus grace period exceeds
+// a minute, give ctx a deadline so far away that this sum fits into nine tenths of the remaining time.
+//
+// For a semaphore, Evict fails with [ErrInvalid], and the message names the locks of the individual permits, which you
+// can evict. Evict also fails as [Client.Holders] does, for example if the server cannot be used. An eviction that has
+// begun continues after ctx is cancelled.
 func (c *Client) Evict(ctx context.Context, name string) (int, error) {
 	defer runtime.KeepAlive(c)
 	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) (int, error) {

@@ -141,7 +141,7 @@ type Permits struct {
 	// Total is the number of permits that the holders have set for the semaphore, or the greatest if their numbers
 	// differ. It is 0 if there is no holder.
 	Total int
-	// Holders are in the order of their slots, and Waiters in the order of the queue. If a plain lock has the same
+	// Holders are in the order of their slots, and Waiters in the order of the queue. If an ordinary lock has the same
 	// name, its holders have no slot, and are listed first in Waiters.
 	Holders, Waiters []Holder
 }
@@ -212,7 +212,7 @@ func (p *Permit) Slots() []int { return p.hold.Slots() }
 // waited for the first call to end.
 func (p *Permit) Release() error { return p.hold.Release() }
 
-// ReleaseUnused gives the permit back and removes its period of [WithHoldAtLeast], as [Mutex.UnlockUnused] does.
+// ReleaseUnused gives the permit back and ends its hold period ([WithHoldAtLeast]), as [Mutex.UnlockUnused] does.
 func (p *Permit) ReleaseUnused() error { return p.hold.ReleaseUnused() }
 
 // Lost returns a channel that is closed when the permit is lost. See [Mutex.Lost].
@@ -221,6 +221,6 @@ func (p *Permit) Lost() <-chan struct{} { return p.mutex.Lost() }
 // Held returns whether the permit is held, as far as this process knows. See [Mutex.Held].
 func (p *Permit) Held() bool { return p.mutex.Held() }
 
-// FencingToken returns the token of the permit, as [Hold.FencingToken] does. Each slot has its own sequence of tokens,
-// and the result belongs to the slot in [Permit.Slot].
+// FencingToken returns the permit's fencing token, as [Hold.FencingToken] does. Each slot has its own sequence of
+// tokens, and the result belongs to the slot in [Permit.Slot].
 func (p *Permit) FencingToken() (uint64, error) { return p.hold.FencingToken() }

@@ -10,10 +10,10 @@ import (
 )
 
 // Shutdown is like [Client.Close], for a program that is about to exit. It ends all waits, and the contexts of the
-// functions that run under a lock, with [ErrClosed]. Then it waits until these functions have returned, and the server
-// has confirmed the release of their locks. So the next holder starts at once, also with [WithReconnect], unless a
-// period of [WithHoldAtLeast] still runs. A lock that was taken without a function, as by [Mutex.Lock] or
-// [Semaphore.Acquire], is released at once.
+// functions that run under a lock, with [ErrClosed]. It then waits until these functions have returned and the server
+// has confirmed the release of their locks. The next holder can therefore start at once, even with [WithReconnect],
+// unless a hold period ([WithHoldAtLeast]) has not ended yet. A lock that was taken without a function, for example by
+// [Mutex.Lock] or [Semaphore.Acquire], is released at once.
 //
 // Shutdown also waits for earlier releases that the server has not confirmed yet, unless [Client.Close] came first.
 //

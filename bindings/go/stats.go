@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Stats are the statistics of a Client at one moment, counted since [NewClient]. All values except Held, Waiting,
-// Stalled and the percentiles in Waits only rise. Later versions may add fields.
+// Stats are the statistics (metrics) of a Client at one moment, counted since [NewClient]. All values except Held,
+// Waiting, Stalled and the percentiles in Waits only increase. Later versions may add fields.
 type Stats struct {
 	// Each call that asks for a lock, a permit or a lock set counts in one of these fields when it ends, unless its
 	// acquire never began. That is so for a call on a closed Mutex, for an invalid call such as RLock on a lock set,
@@ -19,17 +19,16 @@ type Stats struct {
 	// Timeouts counts those that ended with [ErrTimeout] or at the deadline of their context. Cancelled counts those
 	// that their context or Close cancelled, and Failed those that ended for any other reason.
 	Acquires, Locked, Timeouts, Cancelled, Failed uint64
-	// HandOvers counts acquires that had to wait, and that got the lock when the holder or waiter before them
-	// left.
+	// HandOvers counts hand-overs: acquires that had to wait, and that got the lock when the holder or waiter ahead of
+	// them released it or gave up.
 	HandOvers uint64
 	// Losses counts held locks that were lost.
 	Losses uint64
-	// Returns counts how often a holder with [WithReconnect] has kept its lock on a new connection.
+	// Returns counts how often [WithReconnect] has kept a held lock by moving it to a new connection.
 	Returns uint64
-	// Reaps counts the connections of other holders and waiters that this client has ended, because they did not
-	// answer.
+	// Reaps counts the connections of unresponsive holders and waiters that this client has reaped (disconnected).
 	Reaps uint64
-	// HealthChecks counts the messages that were sent to check a held lock: see [WithHealthCheckInterval] and
+	// HealthChecks counts the heartbeats that were sent to check a held lock. See [WithHealthCheckInterval] and
 	// [Mutex.Verify].
 	HealthChecks uint64
 	// Connections counts connections that were made and logged in.
@@ -39,7 +38,8 @@ type Stats struct {
 	// Waits has the times of the acquires that had to wait, because another holder or waiter came first or did
 	// not answer.
 	Waits WaitTimes
-	// Stalled is the number of running acquires that cannot use the server, and go on trying.
+	// Stalled is the number of acquires that are retrying because they cannot use the server, for example during an
+	// outage.
 	Stalled uint64
 }
 

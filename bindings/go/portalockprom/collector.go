@@ -2,6 +2,8 @@
 // portalock itself needs no other module.
 //
 //	prometheus.MustRegister(portalockprom.NewCollector(client, nil))
+//
+// docs/metrics.md lists the metrics. Their names use the term "health check" for a heartbeat.
 package portalockprom
 
 import (
