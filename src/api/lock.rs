@@ -259,7 +259,7 @@ impl Lock {
     /// # Errors
     /// * As [`release`](Self::release).
     /// * `Timeout`: the lock has been released, but may have been lost while it was held, because
-    ///   the server answered no heartbeat during the last session timeout.
+    ///   the server had not confirmed it within the session timeout.
     pub fn release_nowait(&self) -> Result<()> {
         self.end_nowait(None)
     }
@@ -341,8 +341,9 @@ impl Lock {
 
     /// Checks that the lock is still held, in the same way as [`release`](Self::release). The call
     /// reads what the server has sent, and asks the server only if no answer has arrived within the
-    /// last half of [`unavailable_timeout`](crate::LockOptions::unavailable_timeout). `Ok` means
-    /// that no other holder got the lock before this call.
+    /// last half of [`unavailable_timeout`](crate::LockOptions::unavailable_timeout), or of the
+    /// session timeout if that is shorter. `Ok` means that no other holder got the lock before this
+    /// call.
     ///
     /// # Errors
     /// * As [`verify`](Self::verify).

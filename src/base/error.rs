@@ -34,7 +34,8 @@ pub enum Status {
     Denied = 12,
     /// The program that answers at the server's address is not a Redis server.
     NotRedis = 13,
-    /// The server answered with an error.
+    /// The server answered with an error or is a replica, or an acquire with `reconnect` timed out
+    /// during the recovery pause.
     Server = 14,
     /// The connection ended.
     Disconnected = 15,

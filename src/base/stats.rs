@@ -89,7 +89,8 @@ pub struct Stats {
     /// Times that `reconnect` kept a held lock by moving it to a new connection.
     pub returns: u64,
     /// Connections of unresponsive holders and waiters that this client has reaped (disconnected),
-    /// in acquires and in [`reap_silent`](crate::Client::reap_silent).
+    /// in acquires, in [`reap_silent`](crate::Client::reap_silent) and in
+    /// [`evict`](crate::Client::evict).
     pub reaps: u64,
     /// Heartbeats (health checks) that were sent, both at the heartbeat interval and by
     /// [`verify`](crate::Lock::verify).

@@ -146,7 +146,8 @@ fn mode_number(mode: Option<Mode>) -> pl_mode {
 
 /// Asks who holds a lock and who waits for it. Changes nothing. Blocks. The call uses a connection of its own, and the
 /// client keeps up to `pool_size` such connections for later queries. For a semaphore, use `pl_probe_permits`. If
-/// several waiters use the same shared connection, those behind the first are left out.
+/// several acquires on one shared connection want the lock, those that wait behind the first are left out, even if the
+/// first already holds the lock.
 ///
 /// @param client      the client
 /// @param channel     the name of the lock

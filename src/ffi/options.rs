@@ -652,8 +652,8 @@ pub extern "C" fn pl_lock_options_set_fencing_expiry(
 /// timeout.
 ///
 /// This option has two costs. After a holder has crashed, the next one has to wait until the reservation time runs out.
-/// After a restart or a failover, acquires wait for one reservation time, so that earlier holders can reconnect. That
-/// wait is the recovery pause. docs/reconnect.md has the details.
+/// After a restart or a failover, acquires with this option wait for one reservation time, so that earlier holders can
+/// reconnect. That wait is the recovery pause. docs/reconnect.md has the details.
 ///
 /// @param options  the options
 /// @param yes      the default is `false`

@@ -46,8 +46,8 @@ pub const PL_STAT_WAITS: pl_stat = 6;
 pub const PL_STAT_HAND_OVERS: pl_stat = 7;
 /// Held locks that were lost.
 pub const PL_STAT_LOSSES: pl_stat = 8;
-/// Connections of unresponsive holders and waiters that this client has reaped (closed with `CLIENT KILL`), in acquires
-/// and in `pl_reap_silent`.
+/// Connections of unresponsive holders and waiters that this client has reaped (closed with `CLIENT KILL`), in
+/// acquires, in `pl_reap_silent` and in `pl_evict`.
 pub const PL_STAT_REAPS: pl_stat = 9;
 /// Heartbeats that were sent, which options and metrics call health checks. This includes the periodic heartbeats and
 /// those that `pl_lock_verify` sends.
