@@ -11,6 +11,8 @@
 mod address;
 #[cfg(feature = "tls")]
 mod basic_constraints;
+#[cfg(feature = "tls")]
+mod crypto;
 mod local;
 #[cfg(feature = "tls")]
 mod pem;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use super::basic_constraints::is_end_entity;
+use super::crypto::crypto_provider;
 use super::pem::{self, authorities, directory, unreadable};
 use super::system_roots;
 pub(crate) use super::tls_fault::tls_error_text;
@@ -86,16 +86,6 @@ struct Loaded {
     name: Option<ServerName<'static>>,
     /// When the first certificate of the client's own chain expires, since 1970.
     own_end: Option<Duration>,
-}
-
-/// rustls deprecates ring because it has no post-quantum key exchange. Another provider would
-/// change the handshake that servers and proxies see, and what a build needs on each target.
-#[expect(deprecated)]
-fn crypto_provider() -> Arc<CryptoProvider> {
-    // rustls would prefer P-384, which makes a handshake several times as costly for both sides.
-    let kx_groups =
-        vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
-    Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
 }
 
 impl Loaded {
@@ -339,15 +329,4 @@ impl TlsSession {
 
 fn failure(error: rustls::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_cheapest_key_exchange_is_offered_first() {
-        use rustls::NamedGroup::{X25519, secp256r1, secp384r1};
-        let provider = super::crypto_provider();
-        let groups: Vec<_> = provider.kx_groups.iter().map(|group| group.name()).collect();
-        assert_eq!(groups, [X25519, secp256r1, secp384r1]);
-    }
 }

@@ -227,6 +227,33 @@ fn version_1_and_unknown_critical_extensions_are_accepted_only_without_verificat
 }
 
 #[test]
+fn a_server_may_have_each_type_of_key() {
+    needs!(Tls);
+    let authority = Authority::new();
+    let curves = ["P-256", "P-384"].map(|curve| format!("ec -pkeyopt ec_paramgen_curve:{curve}"));
+    for key in [&curves[0], &curves[1], "ed25519", "rsa:2048"] {
+        // The key also signs a certificate, which is checked with another list of algorithms.
+        let request = format!("openssl req -x509 -config /dev/null -nodes -newkey {key}");
+        let script = format!(
+            "{request} -subj /CN=root -keyout root.key -out root.pem \
+               -addext basicConstraints=critical,CA:true && \
+             {request} -subj /CN=own -keyout own.key -out own.pem -CA root.pem -CAkey root.key \
+               -addext subjectAltName=IP:127.0.0.1"
+        );
+        run_openssl(&authority, &script);
+        let files = (authority.file("own.pem"), authority.file("own.key"));
+        let secure = Secure::showing(&authority, &files, "no");
+        for protocol in ["TLSv1.2", "TLSv1.3"] {
+            secure.server.run::<()>(&["CONFIG", "SET", "tls-protocols", protocol]);
+            let client = secure.client(|options| {
+                options.tls_ca_file(authority.file("root.pem"));
+            });
+            client.ping(LONG).unwrap_or_else(|error| panic!("{key}, {protocol}: {error}"));
+        }
+    }
+}
+
+#[test]
 fn tls_server_name_replaces_the_host_name() {
     needs!(Tls);
     let authority = Authority::new();
