@@ -52,17 +52,23 @@ fn the_collector_works_with_the_client_of_prometheus() {
     );
 }
 
-/// The pointers that C gets are checked strictly. A full run also has the race detector, and
-/// constant garbage collection.
-#[test]
-fn the_tests_pass_with_all_checks() {
+/// Returns a `go test` command for the module that strictly checks the pointers that C gets.
+fn strict_test(filter: &str) -> Command {
     let mut command = go("bindings/go");
     // From Go 1.21 on, a build setting turns on the stricter check of pointers.
     match minor_version() {
         ..=20 => command.env("GODEBUG", "cgocheck=2"),
         _ => command.env("GOEXPERIMENT", "cgocheck2"),
     };
-    command.args(["test", "-vet=off", "-run=^Test"]);
+    command.args(["test", "-vet=off", &format!("-run={filter}")]);
+    command
+}
+
+/// A full run also has the race detector, and constant garbage collection.
+#[test]
+fn the_tests_pass_with_all_checks() {
+    // This matches all tests but those of TLS. Go 1.19 has no flag that skips a test.
+    let mut command = strict_test("^Test([^T]|T[^L]|TL[^S])");
     if !effort::is_brief() {
         // The compiler is written in Go too, and must not get this setting.
         command.args(["-race", "-exec=env GOGC=1"]);
@@ -72,14 +78,14 @@ fn the_tests_pass_with_all_checks() {
 
 #[test]
 fn the_examples_of_the_documentation_print_what_they_say() {
-    run_tests(go("bindings/go").args(["test", "-vet=off", "-run=^Example"]), 6);
+    run_tests(&mut strict_test("^Example"), 6);
 }
 
-/// This test is not in the run with all checks.
+/// This test is not in the run with all checks, because a build for the race detector lacks it.
 #[test]
 fn the_tls_options_take_effect() {
     needs!(Tls);
-    run_tests(go("bindings/go").args(["test", "-vet=off", "-run=^TestTLS"]), 1);
+    run_tests(&mut strict_test("^TestTLS"), 1);
 }
 
 /// 19 of `go1.19.8`.
