@@ -36,17 +36,15 @@ tests_like_macos() {
         loss::{a_loss_ends,children_of_the_command,with_reconnect}
 }
 
-# Runs all seeds of the simulator, and a wider search of the explorer. It uses the build of `./dev test`, whose library the next
-# build replaces. So it starts the programs without cargo.
+# Runs all seeds of the simulator, and a wider search of the explorer, with the build of `./dev test`.
 begin_all_seeds() {
-    local programs
-    mapfile -t programs < <(
-        choose_optimised_build >&2
-        cargo test "${FEATURES[@]}" --test sim --test model --no-run 2>&1 | tee "$LOGS/build" | sed -nE 's/^ *Executable .*\((.*)\)$/\1/p'
-    )
-    [ ${#programs[@]} = 2 ] || { cat "$LOGS/build" && exit 1; }
-    # shellcheck disable=SC2016 # for the inner shell
-    begin "simulator and explorer" nice "${HUGE_PAGES[@]}" bash -c 'for program; do "$program" || code=1; done; exit "${code:-0}"' - "${programs[@]}"
+    # What choose_optimised_build sets must not reach the other steps.
+    local -x RUSTC_WORKSPACE_WRAPPER PORTALOCK_LOAD_AT_ONCE
+    local FEATURES
+    choose_optimised_build
+    # The other build begins only after this one, so that it can use the same dependencies.
+    "${OPTIMISED_TESTS[@]}" --test sim --test model --no-run >"$LOGS/build" 2>&1 || { cat "$LOGS/build" && exit 1; }
+    begin "simulator and explorer" "${OPTIMISED_TESTS[@]}" --test sim --test model
 }
 
 cmd_check() {
@@ -54,7 +52,7 @@ cmd_check() {
     name_missing need_rust need_for_check need_bench || exit
     count_steps
     begin_all_seeds
-    choose_runner
+    choose_runner dev
     # Everything is built once.
     export CARGO_INCREMENTAL=0
     begin "build of tests/repository" "${RUN[@]}" --test repository --test programs --test sweep --no-run

@@ -115,13 +115,14 @@ EOF
 }
 
 build_demo() {
-    use_plain_build
+    local build=$TARGET/dev-demo
+    use_profile dev-demo || return
     # The link must not lie beside the library. cargo puts that folder into LD_LIBRARY_PATH, so the tests' programs would load
     # this build instead of their own.
-    CARGO_INCREMENTAL=0 cargo build --locked --lib &&
-        ln -sf "$TARGET/debug/libportalock.so" "$DEMO_DIR/libportalock.so.0" &&
+    CARGO_INCREMENTAL=0 cargo build --locked --lib --profile dev-demo &&
+        ln -sf "$build/libportalock.so" "$DEMO_DIR/libportalock.so.0" &&
         cc -std=c11 -D_POSIX_C_SOURCE=200809L -O2 -Wall -Wextra -Iinclude examples/c/guarded_job.c \
-            -o "$DEMO_DIR/guarded_job" "-L$TARGET/debug" -lportalock "-Wl,-rpath,$DEMO_DIR" &&
+            -o "$DEMO_DIR/guarded_job" "-L$build" -lportalock "-Wl,-rpath,$DEMO_DIR" &&
         build_killer && build_relay
 }
 

@@ -48,16 +48,14 @@ released_tests() {
     local dir=$PACKING/released revision
     # What choose_runner exports must not reach the steps after this one.
     local -x CARGO_PROFILE_DEV_DEBUG PORTALOCK_ASSETS
-    choose_runner
+    choose_runner dev
     PORTALOCK_ASSETS=$dir/assets
-    # The releases share Go's cache, which keeps the flags of pkg-config. Those of 0.9.0 lack the folder that older tests expect.
-    local -x LIBRARY_PATH=$dir/target/debug/go/lib${LIBRARY_PATH:+:$LIBRARY_PATH}
     prepare "tools that the tests need" need_for_tests || return
-    dev.d/link-dependencies "$TARGET/debug" "$dir/target/debug"
+    share_dependencies "$dir/target/debug"
     for revision in "${BEFORE[@]: -3}"; do
         prepare "the tests of $revision" released_tree "$dir/source" "$revision" || continue
         tests "the tests of $revision with this version" env -C "$dir/source" "CARGO_TARGET_DIR=$dir/target" CARGO_INCREMENTAL=0 \
-            "${RUN[@]}" --profile released --test programs -- "$@"
+            "${RUN[@]}" --test programs -- "$@"
     done
 }
 

@@ -5,7 +5,7 @@
 cmd_quick() {
     [ $# -le 1 ] || misused
     count_steps
-    choose_runner
+    choose_runner dev-quick
     export CARGO_INCREMENTAL=1
     prepare "redis-server" need_redis || exit
     if [ $# = 1 ]; then
@@ -18,7 +18,7 @@ cmd_quick() {
 
 # optimised_tests ARGUMENT...: they are built in a folder of their own, so that they do not replace the build of the others.
 optimised_tests() {
-    dev.d/link-dependencies "$TARGET/debug" "$TARGET/core/debug"
+    share_dependencies "$TARGET/core/debug"
     # In one piece the library would be optimised anew after each edit.
     tests "optimised tests" "${CORE[@]}" --target-dir "$TARGET/core" \
         --config=profile.dev.package.portalock.codegen-units=64 "$@"

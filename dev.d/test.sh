@@ -16,22 +16,34 @@ WAITING=(cluster command interop redis sentinel)
 # These suites compute, and need an optimised build.
 OPTIMISED=(model picture sim)
 
-# Tests run in nextest, which gives each a process, and runs those alone that need all processors.
+# choose_runner PROFILE: tests run in nextest, which gives each a process, and runs those alone that need all processors.
 choose_runner() {
-    use_plain_build
+    use_profile "$1" || exit
     # tests/repository/install.rs expects the manual pages in this folder. With another one, it would compile the library again.
     export PORTALOCK_ASSETS="$TARGET/tmp/portalock install/cargo/portalock-assets"
-    RUN=(cargo nextest run "${FEATURES[@]}")
+    RUN=(cargo nextest run --cargo-profile "$1" "${FEATURES[@]}")
     prepare cargo-nextest need_nextest || exit
 }
 
-# The demo and the tests share their dependencies. They need no line numbers, which would add a tenth to the build.
-use_plain_build() { export CARGO_PROFILE_DEV_DEBUG=false; }
+# use_profile PROFILE: prepares a build with one of the profiles in .cargo/config.toml, or with `dev`.
+use_profile() {
+    # The demo and the tests need no line numbers, which would add a tenth to the build.
+    export CARGO_PROFILE_DEV_DEBUG=false
+    share_dependencies "$TARGET/${1/%dev/debug}"
+}
+
+# share_dependencies FOLDER: fills a new build folder with the dependencies that another command has compiled. The demo's build
+# comes last, because it has the fewest.
+share_dependencies() {
+    local other
+    for other in dev-test dev-quick debug dev-demo; do dev.d/link-dependencies "$TARGET/$other" "$1" || return; done
+}
 
 # `./dev test` and `./dev cousins` share this build.
 choose_optimised_build() {
     FEATURES=(--locked --features "command simulation mutants")
-    choose_runner
+    choose_runner dev-test
+    OPTIMISED_TESTS=(nice "${HUGE_PAGES[@]}" cargo test --profile dev-test "${FEATURES[@]}" --no-fail-fast)
     export RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised
     # With an optimised library all cases of tests/load can run side by side.
     export PORTALOCK_LOAD_AT_ONCE=1200
@@ -54,8 +66,7 @@ cmd_test() {
     record_processor_times
     # With their low priority these use the time in which the other tests wait for timers. The long searches for
     # deliberate faults judge the simulator, so `./dev check` makes them.
-    begin "optimised tests" nice "${HUGE_PAGES[@]}" cargo test "${FEATURES[@]}" "${OPTIMISED[@]/#/--test=}" --no-fail-fast \
-        -- --skip the_simulator_finds
+    begin "optimised tests" "${OPTIMISED_TESTS[@]}" "${OPTIMISED[@]/#/--test=}" -- --skip the_simulator_finds
     tests_in_real_time
     finish tests "optimised tests"
     show_processor_times

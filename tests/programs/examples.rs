@@ -45,6 +45,8 @@ impl Example {
             if cfg!(feature = "mutants") {
                 cargo.arg("--features=mutants");
             }
+            let folder = profile.file_name().unwrap().to_str().unwrap();
+            cargo.args(["--profile", if folder == "debug" { "dev" } else { folder }]);
             remove_test_variables(&mut cargo);
             cargo.arg("--target-dir").arg(profile.parent().unwrap()).current_dir(root());
             assert!(cargo.status().unwrap().success());
