@@ -53,8 +53,8 @@ tested_packages() {
 }
 
 export PACKING PACKAGES
-# The last version without a line, and the releases 0.1.0, whose line has no seats, to 0.11.0, oldest first.
-BEFORE=(c940fa5 8f6f558 58f3679 4972b41 03f22915 d6661266 10f0ca6e 9e9fdfdc ffa8b8ad 30537041 88abcbbe 4a1d80b2)
+# The last version without a line, and the releases 0.1.0, whose line has no seats, to 0.12.0, oldest first.
+BEFORE=(c940fa5 8f6f558 58f3679 4972b41 03f22915 d6661266 10f0ca6e 9e9fdfdc ffa8b8ad 30537041 88abcbbe 4a1d80b2 38de1319)
 
 # sources_at REVISION FOLDER: puts the sources of an earlier version into an empty folder.
 sources_at() { rm -rf "$2" && mkdir -p "$2" && git archive "$1" | tar -x -C "$2"; }
@@ -87,7 +87,7 @@ need_semver_checks() {
 
 # The sources whose Rust API this version has to offer. Set it to each release, and to each incompatible change that the
 # change log lists (docs/compatibility.md).
-export RUST_API=4a1d80b2
+export RUST_API=38de1319
 
 # Without a release type, the step from 0.7 to 0.8 would count as a major one, and nothing would be checked.
 rust_api() {

@@ -37,6 +37,6 @@ template <class Callable> void set_log_handler(log_level level, Callable &&calla
     detail::set_handler(pl_set_log_handler, level, std::forward<Callable>(callable)).check();
 }
 
-/// Returns the version of the library at run time, such as "0.12.0". PORTALOCK_VERSION_STRING has the version
+/// Returns the version of the library at run time, such as "0.13.0". PORTALOCK_VERSION_STRING has the version
 /// of the header.
 inline std::string_view version() noexcept { return pl_version(); }

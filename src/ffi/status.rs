@@ -151,7 +151,7 @@ fn name_of(status: pl_status) -> &'static CStr {
     }
 }
 
-/// Returns the version of the library at run time, such as `"0.12.0"`. The `PORTALOCK_VERSION_…` macros have
+/// Returns the version of the library at run time, such as `"0.13.0"`. The `PORTALOCK_VERSION_…` macros have
 /// the version of the header. The string lives forever. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_version() -> *const c_char {

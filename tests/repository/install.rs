@@ -408,7 +408,7 @@ fn the_cargo_c_settings_agree_with_cmake() {
 }
 
 fn assert_versions_are_refused(from: &str) {
-    for wanted in ["0.13", "1.0", "0.12.99"] {
+    for wanted in ["0.14", "1.0", "0.13.99"] {
         let dir = tempfile::tempdir().unwrap();
         let mut command = cmake(&[&"-S", &root().join("tests/install"), &"-B", &dir.path(), &from]);
         command.args(["-DHOW=find_package", &format!("-DWANTED={wanted}")]);

@@ -2,5 +2,5 @@
 
 module Portalock
   # The version of the gem. It is equal to the version of its library.
-  VERSION = "0.12.0"
+  VERSION = "0.13.0"
 end
