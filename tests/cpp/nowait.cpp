@@ -72,7 +72,11 @@ try {
         std::error_code ec;
         CHECK(!one.release_begin(ec) && ec == portalock::errc::not_held);
         CHECK(!one.verify_begin(20s, ec) && ec == portalock::errc::not_held);
-        CHECK(one.try_lock_for(20s) && one.verify_begin(20s));
+        CHECK(one.try_lock_for(20s));
+        // A running server could answer before verify_begin() returns, and no event would follow.
+        ask_driver("stop");
+        CHECK(one.verify_begin(20s));
+        ask_driver("continue");
         CHECK(!result_of(looping, one, portalock::event_type::verified));
     }
 

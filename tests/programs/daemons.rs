@@ -16,12 +16,15 @@ fn compile(source: &str) -> Program {
 fn every_kind_of_lock_is_released_without_the_server() {
     let (program, server) = (compile("tests/cpp/nowait.cpp"), Server::start());
     let mut talk = program.talk(&[&server.url()]);
-    talk.expect("stop");
-    server.stop();
-    talk.done();
-    talk.expect("continue");
-    server.cont();
-    talk.done();
+    // The first stall is for the releases. Then each of the three kinds is verified in a stall.
+    for _ in 0..4 {
+        talk.expect("stop");
+        server.stop();
+        talk.done();
+        talk.expect("continue");
+        server.cont();
+        talk.done();
+    }
     talk.expect("kill subscribers");
     server.run::<u64>(&["CLIENT", "KILL", "TYPE", "pubsub"]);
     talk.done();
