@@ -78,6 +78,12 @@ pub fn without_password(url: &str) -> Option<String> {
     let query = kept.join("&");
     url.set_query(Some(query.as_str()).filter(|query| !query.is_empty()));
     let mut rest = String::from(url);
+    // The parser encodes a `^` in the path. Programs compare this URL with their own, or take the
+    // socket's path from it, so the `^` has to stay.
+    if single[path_of(&single)].contains('^') {
+        let path = path_of(&rest);
+        rest.replace_range(path.clone(), &rest[path].replace("%5E", "^"));
+    }
     rest.insert_str(hosts_of(&rest).end, &others);
     Some(rest)
 }
@@ -88,6 +94,12 @@ fn hosts_of(url: &str) -> std::ops::Range<usize> {
     let end = url[start..].find(['/', '?']).map_or(url.len(), |at| start + at);
     let start = url[start..end].rfind('@').map_or(start, |at| start + at + 1);
     start..end
+}
+
+/// The range of the path in a URL: from the hosts to the query.
+fn path_of(url: &str) -> std::ops::Range<usize> {
+    let start = hosts_of(url).end;
+    start..url[start..].find('?').map_or(url.len(), |at| start + at)
 }
 
 /// Splits a URL with several hosts: the URL with only the first host, and the other hosts with
@@ -158,6 +170,9 @@ mod tests {
             ("redis-cluster://me:hunter2@h1:1,[::1]:2,h3", "redis-cluster://me@h1:1,[::1]:2,h3"),
             ("redis://:hunter2@h?protocol=resp2", "redis://h?protocol=resp2"),
             ("unix:///s?db=1&pass=hunter2&user=me", "unix:///s?db=1&user=me"),
+            ("unix:///a^b?pass=hunter2&prefix=%5E", "unix:///a^b?prefix=%5E"),
+            ("unix:///a%5Eb?pass=hunter2&prefix=^", "unix:///a%5Eb?prefix=^"),
+            ("redis-sentinel://%5E:hunter2@h1,h2/a^b", "redis-sentinel://%5E@h1,h2/a^b"),
         ] {
             assert_eq!(without_password(url).as_deref(), Some(rest));
         }
