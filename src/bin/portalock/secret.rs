@@ -9,6 +9,10 @@ const HIDDEN: &str = "***";
 /// The parameters of a URL's query that have a password.
 const FIELDS: [&str; 4] = ["pass", "password", "sentinel_password", "ssl_password"];
 
+/// Stands for `^` while a URL is parsed. The parser would encode it in a path, but programs compare
+/// the result with their own URL, or take the socket's path from it.
+const CARET: &str = "~portalock~caret~";
+
 /// Replaces the passwords of all URLs in a text.
 ///
 /// These count as passwords: the text after `pass=` or a similar parameter, up to the end of the
@@ -64,7 +68,10 @@ fn conceal_host(word: &str) -> String {
 /// Removes the password from a URL, and keeps the user. Returns `None` if the text is no URL.
 pub fn without_password(url: &str) -> Option<String> {
     let (single, others) = split_hosts(url);
-    let mut url = Url::parse(&single).ok()?;
+    let mut url = Url::parse(&single.replace('^', CARET)).ok()?;
+    if url.username().contains(CARET) {
+        url.set_username(&url.username().replace(CARET, "%5E")).ok()?;
+    }
     if url.password().is_some() {
         url.set_password(None).ok()?;
     }
@@ -77,13 +84,7 @@ pub fn without_password(url: &str) -> Option<String> {
         url.query().unwrap_or_default().split('&').filter(|pair| !is_secret(pair)).collect();
     let query = kept.join("&");
     url.set_query(Some(query.as_str()).filter(|query| !query.is_empty()));
-    let mut rest = String::from(url);
-    // The parser encodes a `^` in the path. Programs compare this URL with their own, or take the
-    // socket's path from it, so the `^` has to stay.
-    if single[path_of(&single)].contains('^') {
-        let path = path_of(&rest);
-        rest.replace_range(path.clone(), &rest[path].replace("%5E", "^"));
-    }
+    let mut rest = url.as_str().replace(CARET, "^");
     rest.insert_str(hosts_of(&rest).end, &others);
     Some(rest)
 }
@@ -94,12 +95,6 @@ fn hosts_of(url: &str) -> std::ops::Range<usize> {
     let end = url[start..].find(['/', '?']).map_or(url.len(), |at| start + at);
     let start = url[start..end].rfind('@').map_or(start, |at| start + at + 1);
     start..end
-}
-
-/// The range of the path in a URL: from the hosts to the query.
-fn path_of(url: &str) -> std::ops::Range<usize> {
-    let start = hosts_of(url).end;
-    start..url[start..].find('?').map_or(url.len(), |at| start + at)
 }
 
 /// Splits a URL with several hosts: the URL with only the first host, and the other hosts with
@@ -171,8 +166,9 @@ mod tests {
             ("redis://:hunter2@h?protocol=resp2", "redis://h?protocol=resp2"),
             ("unix:///s?db=1&pass=hunter2&user=me", "unix:///s?db=1&user=me"),
             ("unix:///a^b?pass=hunter2&prefix=%5E", "unix:///a^b?prefix=%5E"),
-            ("unix:///a%5Eb?pass=hunter2&prefix=^", "unix:///a%5Eb?prefix=^"),
-            ("redis-sentinel://%5E:hunter2@h1,h2/a^b", "redis-sentinel://%5E@h1,h2/a^b"),
+            ("unix:///a^b%5Ec?pass=hunter2&prefix=^", "unix:///a^b%5Ec?prefix=^"),
+            ("unix:/a^b?prefix=a://b", "unix:/a^b?prefix=a://b"),
+            ("redis://a^b:hunter^2@h", "redis://a%5Eb@h"),
         ] {
             assert_eq!(without_password(url).as_deref(), Some(rest));
         }
