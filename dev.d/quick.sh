@@ -16,11 +16,10 @@ cmd_quick() {
     exit 0
 }
 
-# optimised_tests ARGUMENT...: they are built in a folder of their own, so that they do not replace the build of the others.
+# optimised_tests ARGUMENT...
 optimised_tests() {
-    share_dependencies "$TARGET/core/debug"
     # In one piece the library would be optimised anew after each edit.
-    tests "optimised tests" "${CORE[@]}" --target-dir "$TARGET/core" \
+    tests "optimised tests" "${CORE[@]}" --profile dev-quick \
         --config=profile.dev.package.portalock.codegen-units=64 "$@"
 }
 
