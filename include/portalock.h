@@ -91,6 +91,11 @@
 #define PL_HOLDER_ID_SIZE 33
 
 /**
+ * From which number of locks on a client's acquires share a connection.
+ */
+typedef struct Sharing Sharing;
+
+/**
  * The settings for one Redis server, and the connections to it. Thread-safe.
  */
 typedef struct pl_client pl_client;
@@ -487,6 +492,8 @@ typedef struct pl_log_field {
  * permit or a lock set counts as one lock.
  */
 typedef int32_t pl_stat;
+
+
 
 /**
  * Success.
@@ -997,8 +1004,8 @@ void pl_client_free(struct pl_client *client);
  *
  * @param client   the client; may be freed before the lock
  * @param name     the name of the lock, which is also the name of its pub/sub channel: 1 to 1024 bytes of UTF-8;
- *                 copied. A name is refused if it ends in a suffix that the library uses for its own channels, such as
- *                 `-lock-events`. docs/options.md lists these suffixes
+ *                 copied. A name is refused if it is `portalock`, counting the prefix, or ends in a suffix that the
+ *                 library uses for its own channels, such as `-lock-events`. docs/options.md lists these suffixes
  * @param options  the settings, or `NULL` for the defaults; copied
  * @param lock     receives the lock; free it with `pl_lock_free`
  * @param error    receives the error; may be `NULL`
@@ -1087,6 +1094,9 @@ pl_status pl_lock_acquire_mode(struct pl_lock *lock,
  * longer of these two timeouts, or for up to 1 s if both are shorter. If no confirmation has arrived by then, the lock
  * counts as lost.
  *
+ * On a shared connection, the call can also wait for up to 2 s until the server has removed a reservation or stored a
+ * hold period. It succeeds even if that time runs out.
+ *
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
  * @retval PL_OK        the lock is released
@@ -1117,8 +1127,8 @@ pl_status pl_lock_release_nowait(struct pl_lock *lock,
 /**
  * Releases a lock whose job has not started, and ends its hold period (`hold_at_least`) early, so that another client
  * can run the job. The hold period is ended even if the lock has no connection, for example after a loss. Only in that
- * case does the call wait for the hold period to be removed, for up to 2 s. A reader cannot end its hold period,
- * because other readers may share it.
+ * case, or on a shared connection, does the call wait for the hold period to be removed, for up to 2 s. A reader
+ * cannot end its hold period, because other readers may share it.
  *
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
@@ -1394,10 +1404,14 @@ pl_status pl_client_options_set_connect_timeout(struct pl_client_options *option
                                                 struct pl_error **error);
 
 /**
- * Sets how many idle connections the client keeps in its connection pool for later acquires.
+ * Sets how many idle connections the client keeps in its connection pool for later acquires, and how many for later
+ * queries. In a cluster the number counts for each master.
+ *
+ * While the client holds or waits for more locks than this, and more than 8, new acquires use a shared connection
+ * instead of their own: see `pl_client_options_set_shared_connection`.
  *
  * @param options      the options
- * @param connections  0 to 1024. The default is 8, and a busy client then keeps further ones for up to 250 ms
+ * @param connections  0 to 1024. The default is 8
  * @param error        receives the error; may be `NULL`
  * @return `PL_OK` or `PL_INVALID`
  */
@@ -1444,12 +1458,13 @@ pl_status pl_client_options_set_password_file(struct pl_client_options *options,
 
 /**
  * Sets whether all locks of the client share one connection. In a cluster they share one connection to each
- * master.
+ * master. Without this option, the client shares a connection only beyond 8 locks at a time, or beyond `pool_size` if
+ * that is more.
  *
- * With a shared connection, many locks need only a few connections. However, if the connection closes, every lock on
- * it is lost, except those that use `reconnect`. Lock objects of the client that have the same name wait for each
- * other in the order of their acquires, and readers hold the lock together. One heartbeat covers all locks on the
- * connection. Locks whose time settings differ, such as the session timeout, get separate connections.
+ * If a shared connection closes, every lock on it is lost, except those that use `reconnect`. Its lock objects that
+ * have the same name wait for each other in the order of their acquires, and readers hold the lock together. One
+ * heartbeat covers all locks on the connection. Locks whose time settings differ, such as the session timeout, get
+ * separate connections.
  *
  * If a shared connection becomes unresponsive, waiters that use this library can reap it. Python's portalocker cannot,
  * because the name of the connection does not contain the names of the locks.
@@ -2468,7 +2483,7 @@ pl_status pl_lock_acquire_start(struct pl_lock *lock,
  *
  * The calling thread asks the server itself. So a free lock is acquired without the cost of waking another thread,
  * while a lock that is in use blocks the caller for at most 3 ms. This suits bindings to languages that have their
- * own threads.
+ * own threads. On a shared connection that is under load, the call does not wait at all.
  *
  * @param lock        the lock
  * @param mode        `PL_MODE_SHARED`, `PL_MODE_EXCLUSIVE`, or `PL_MODE_NONE` for the mode of the lock's

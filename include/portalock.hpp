@@ -633,7 +633,7 @@ public:
     }
 
     /// Sets how many unused connections the client keeps open for later acquires: 0 to 1024. The default is
-    /// 8.
+    /// 8. A greater value also lets that many locks at a time have their own connections. Further locks share one.
     [[PORTALOCK_ABI]] client_options &pool_size(std::uint32_t connections) noexcept
     {
         set(pl_client_options_set_pool_size, connections);
@@ -674,8 +674,8 @@ public:
         return *this;
     }
 
-    /// Sets whether all locks of the client share one connection; in a cluster, one to each master. The
-    /// default is no. See pl_client_options_set_shared_connection.
+    /// Sets whether all locks of the client share one connection; in a cluster, one to each master. By default
+    /// only the locks beyond 8, or beyond pool_size(), share one. See pl_client_options_set_shared_connection.
     [[PORTALOCK_ABI]] client_options &shared_connection(bool yes = true) noexcept
     {
         set(pl_client_options_set_shared_connection, yes);
@@ -823,7 +823,7 @@ public:
     }
 
     /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: 0 to a year, 0
-    /// by default. The release does not wait. The server keeps this time, also beyond the end of the process.
+    /// by default. The release does not wait for this time. The server keeps it, also beyond the end of the process.
     template <class Rep, class Period>
     [[PORTALOCK_ABI]] lock_options &hold_at_least(std::chrono::duration<Rep, Period> span) noexcept
     {
@@ -1768,8 +1768,8 @@ public:
     /// Makes an empty object.
     [[PORTALOCK_ABI]] mutex() noexcept = default;
 
-    /// Makes a lock object. Sends nothing to the server. `name` is 1 to 1024 bytes of UTF-8. The client may
-    /// be destroyed before the lock. Throws errc::invalid and errc::forked.
+    /// Makes a lock object. Sends nothing to the server. `name` is 1 to 1024 bytes of UTF-8, and not a reserved
+    /// name such as `portalock`. The client may be destroyed before the lock. Throws errc::invalid and errc::forked.
     [[PORTALOCK_ABI]] mutex(const client &owner, const std::string &name, const lock_options &options = {})
     {
         make(owner, name, options).check();
@@ -1923,7 +1923,8 @@ public:
     ///
     /// This can block. It waits for the confirmation of the server if the last one is older than
     /// half of the unavailable timeout, or of the session timeout. It waits for the longest of these two
-    /// timeouts and 1 s. Without a confirmation by then, the lock counts as lost.
+    /// timeouts and 1 s. Without a confirmation by then, the lock counts as lost. On a shared connection, it can
+    /// also wait up to 2 s until the server has removed a reservation or stored a hold period.
     [[PORTALOCK_ABI]] void release() { leave().check(); }
     /// Like release(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void release(std::error_code &ec) noexcept { leave().store(ec); }
@@ -1938,7 +1939,7 @@ public:
     }
 
     /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, also after a loss.
-    /// The period of a shared hold stays. Throws as release(), and waits only without a connection, up to 2 s.
+    /// The period of a shared hold stays. Throws as release(). Waits up to 2 s if the connection is gone or shared.
     [[PORTALOCK_ABI]] void release_unused() { leave(-1, {}, detail::leaving::unused).check(); }
     /// Like release_unused(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void release_unused(std::error_code &ec) noexcept
@@ -2157,7 +2158,7 @@ public:
     /// true. check() does not have this gap.
     [[PORTALOCK_ABI]] bool is_held() const noexcept { return pl_lock_is_held(native_handle()) && !is_overtaken(); }
 
-    /// Checks that the lock is still held. Asks the server only if release() would wait for it. Throws
+    /// Checks that the lock is still held. Asks the server only if its last confirmation is old. Throws
     /// errc::lost and errc::not_held.
     /// Throws errc::timeout if the server does not answer. The lock may then be lost, but the library does
     /// not give it up.

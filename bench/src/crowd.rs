@@ -11,7 +11,8 @@ use crate::work::now;
 fn client(url: &str) -> Client {
     raise_file_limit();
     let mut options = ClientOptions::new();
-    options.pool_size(1).unwrap();
+    // The waiters stand for separate processes, so each needs its own connection.
+    options.pool_size(1024).unwrap();
     Client::new(url, options).unwrap()
 }
 

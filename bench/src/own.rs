@@ -12,6 +12,9 @@ use crate::work::connect;
 /// timeout.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The most locks of one client that can have their own connections.
+const LARGEST_POOL: usize = 1024;
+
 /// Returns the bytes of this process that are in memory.
 fn resident() -> u64 {
     let text = std::fs::read_to_string("/proc/self/smaps_rollup").unwrap();
@@ -36,10 +39,11 @@ pub fn raise_file_limit() {
 pub fn hold(url: &str, count: usize, shared: bool) {
     raise_file_limit();
     let mut options = ClientOptions::new();
-    options.shared_connection(shared);
-    let client = Client::new(url, options).unwrap();
+    options.shared_connection(shared).pool_size(LARGEST_POOL).unwrap();
+    let clients = if shared { 1 } else { count.div_ceil(LARGEST_POOL) };
+    let clients = Vec::from_iter((0..clients).map(|_| Client::new(url, options.clone()).unwrap()));
     let hold = |i: usize| -> Lock {
-        let lock = client.lock(&format!("held-{i}"), LockOptions::new()).unwrap();
+        let lock = clients[i % clients.len()].lock(&format!("held-{i}"), LockOptions::new()).unwrap();
         lock.acquire(Wait::Forever).unwrap();
         lock
     };

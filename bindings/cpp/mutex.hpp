@@ -30,8 +30,8 @@ public:
     /// Makes an empty object.
     [[PORTALOCK_ABI]] mutex() noexcept = default;
 
-    /// Makes a lock object. Sends nothing to the server. `name` is 1 to 1024 bytes of UTF-8. The client may
-    /// be destroyed before the lock. Throws errc::invalid and errc::forked.
+    /// Makes a lock object. Sends nothing to the server. `name` is 1 to 1024 bytes of UTF-8, and not a reserved
+    /// name such as `portalock`. The client may be destroyed before the lock. Throws errc::invalid and errc::forked.
     [[PORTALOCK_ABI]] mutex(const client &owner, const std::string &name, const lock_options &options = {})
     {
         make(owner, name, options).check();
@@ -185,7 +185,8 @@ public:
     ///
     /// This can block. It waits for the confirmation of the server if the last one is older than
     /// half of the unavailable timeout, or of the session timeout. It waits for the longest of these two
-    /// timeouts and 1 s. Without a confirmation by then, the lock counts as lost.
+    /// timeouts and 1 s. Without a confirmation by then, the lock counts as lost. On a shared connection, it can
+    /// also wait up to 2 s until the server has removed a reservation or stored a hold period.
     [[PORTALOCK_ABI]] void release() { leave().check(); }
     /// Like release(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void release(std::error_code &ec) noexcept { leave().store(ec); }
@@ -200,7 +201,7 @@ public:
     }
 
     /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, also after a loss.
-    /// The period of a shared hold stays. Throws as release(), and waits only without a connection, up to 2 s.
+    /// The period of a shared hold stays. Throws as release(). Waits up to 2 s if the connection is gone or shared.
     [[PORTALOCK_ABI]] void release_unused() { leave(-1, {}, detail::leaving::unused).check(); }
     /// Like release_unused(), but sets `ec` in place of throwing.
     [[PORTALOCK_ABI]] void release_unused(std::error_code &ec) noexcept
@@ -419,7 +420,7 @@ public:
     /// true. check() does not have this gap.
     [[PORTALOCK_ABI]] bool is_held() const noexcept { return pl_lock_is_held(native_handle()) && !is_overtaken(); }
 
-    /// Checks that the lock is still held. Asks the server only if release() would wait for it. Throws
+    /// Checks that the lock is still held. Asks the server only if its last confirmation is old. Throws
     /// errc::lost and errc::not_held.
     /// Throws errc::timeout if the server does not answer. The lock may then be lost, but the library does
     /// not give it up.

@@ -72,7 +72,7 @@ public:
     }
 
     /// Sets how many unused connections the client keeps open for later acquires: 0 to 1024. The default is
-    /// 8.
+    /// 8. A greater value also lets that many locks at a time have their own connections. Further locks share one.
     [[PORTALOCK_ABI]] client_options &pool_size(std::uint32_t connections) noexcept
     {
         set(pl_client_options_set_pool_size, connections);
@@ -113,8 +113,8 @@ public:
         return *this;
     }
 
-    /// Sets whether all locks of the client share one connection; in a cluster, one to each master. The
-    /// default is no. See pl_client_options_set_shared_connection.
+    /// Sets whether all locks of the client share one connection; in a cluster, one to each master. By default
+    /// only the locks beyond 8, or beyond pool_size(), share one. See pl_client_options_set_shared_connection.
     [[PORTALOCK_ABI]] client_options &shared_connection(bool yes = true) noexcept
     {
         set(pl_client_options_set_shared_connection, yes);
@@ -262,7 +262,7 @@ public:
     }
 
     /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: 0 to a year, 0
-    /// by default. The release does not wait. The server keeps this time, also beyond the end of the process.
+    /// by default. The release does not wait for this time. The server keeps it, also beyond the end of the process.
     template <class Rep, class Period>
     [[PORTALOCK_ABI]] lock_options &hold_at_least(std::chrono::duration<Rep, Period> span) noexcept
     {

@@ -28,13 +28,8 @@ package portalock
 //     return result;
 // }
 //
-// /* Stores the tag by which an event finds its Mutex, and returns the lock's name. The tag is a number, because C must
-//  * not keep a Go pointer. */
-// static const char *adopt(pl_lock *lock, uintptr_t tag)
-// {
-//     pl_lock_set_data(lock, (void *)tag, NULL);
-//     return pl_lock_name(lock);
-// }
+// /* Stores the tag by which an event finds its Mutex. The tag is a number, because C must not keep a Go pointer. */
+// static void adopt(pl_lock *lock, uintptr_t tag) { pl_lock_set_data(lock, (void *)tag, NULL); }
 import "C"
 
 import "os"
@@ -59,21 +54,28 @@ type constructor func(*C.pl_client, *C.pl_lock_options, **C.pl_lock, **C.pl_erro
 
 // add makes a lock object in the library, and registers it under a new tag, a number by which its events find it. add
 // does not hold k.mu while it makes the object, because that can be slow, and the delivery of each event needs k.mu.
-func (k *clientCore) add(s *mutexSettings, construct constructor) (*mutexCore, error) {
+// Without a name, add takes the one that the library gives to the object.
+func (k *clientCore) add(name string, s *mutexSettings, construct constructor) (*mutexCore, error) {
 	client, err := k.use()
 	if err != nil {
 		return nil, err
 	}
-	var handle *C.pl_lock
-	var e *C.pl_error
-	if err := failure(construct(client, s.handle, &handle, &e), e); err != nil {
+	// The output parameters escape to the heap, so one variable saves an allocation.
+	var out struct {
+		handle *C.pl_lock
+		e      *C.pl_error
+	}
+	if err := failure(construct(client, s.handle, &out.handle, &out.e), out.e); err != nil {
 		if closed := k.shut(); closed != nil {
 			return nil, closed
 		}
 		return nil, err
 	}
-	tag := k.lastTag.Add(1)
-	name := C.GoString(C.adopt(handle, C.uintptr_t(tag)))
+	handle, tag := out.handle, k.lastTag.Add(1)
+	C.adopt(handle, C.uintptr_t(tag))
+	if name == "" {
+		name = C.GoString(C.pl_lock_name(handle))
+	}
 	mutex := newMutexCore(k, handle, tag, name, s)
 	if !k.register(mutex) {
 		C.pl_lock_free(handle)

@@ -47,7 +47,7 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 	construct := func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_lockset_new(k, &names[0], &modes[0], C.size_t(len(entries)), o, l, e)
 	}
-	set, err := withFinalizer(c.newMutex(options, construct))
+	set, err := withFinalizer(c.newMutex("", options, construct))
 	if err != nil {
 		return nil, err
 	}

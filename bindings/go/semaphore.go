@@ -60,7 +60,7 @@ func (s *Semaphore) newMutex(ctx context.Context) (*Mutex, error) {
 	construct := func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_semaphore_new(k, text, C.uint32_t(s.permits), o, l, e)
 	}
-	mutex, err := withFinalizer(s.client.newMutex(s.options, construct))
+	mutex, err := withFinalizer(s.client.newMutex(s.name, s.options, construct))
 	if err == nil {
 		mutex.core.isSemaphore = true
 	}

@@ -117,7 +117,8 @@ func TestVerifyAndUnlockDoNotWaitForTheStalledConnectionsOfOtherLocks(t *testing
 	const each = 30
 	s := start(t)
 	r := s.relay(t)
-	client, ctx := r.client(t, WithConnectTimeout(time.Hour)), within(t, time.Hour)
+	// With this pool size, each lock has its own connection.
+	client, ctx := r.client(t, WithConnectTimeout(time.Hour), WithPoolSize(2*each+1)), within(t, time.Hour)
 	stalled := lockMany(t, client, 2*each, enduring...)
 	resume := r.stall(t)
 	healthy := named(t, client, "healthy", enduring...)

@@ -81,10 +81,10 @@ func TestWaitingGoroutinesUseNoThreads(t *testing.T) {
 			mutex.Unlock()
 		}()
 	}
-	for _, holder := range holders {
-		name := holder.Name()
-		eventually(t, "all wait", func() bool { return s.members(t, name) == waiters/locks+1 })
-	}
+	eventually(t, "all wait", func() bool {
+		stats, err := client.Stats()
+		return err == nil && stats.Waiting == waiters
+	})
 	// Allow some new threads: on a busy machine, Go starts threads even for short calls into C, and keeps them.
 	if now := threads(t); now > before+waiters/4 {
 		t.Errorf("%d threads before, %d with %d waiting goroutines", before, now, waiters)

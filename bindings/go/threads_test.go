@@ -98,7 +98,7 @@ func TestBuildingLockObjectsDelaysNoLossAndNoDeadline(t *testing.T) {
 	for len(client.core.threads.composites) > 0 {
 		client.core.threads.composites.enter()
 	}
-	go client.newMutex(nil, stuck(constructor(nil), func() { close(building); <-end }))
+	go client.newMutex("", nil, stuck(constructor(nil), func() { close(building); <-end }))
 	<-building
 	s.sever(t, leader.Name())
 	closes(t, "the loss", leader.Lost())

@@ -143,8 +143,7 @@ impl<'a> Hold<'a> {
         self.lock.begin_end(Some(self.id), how)
     }
 
-    /// Like [`Lock::release`], for this hold. It therefore blocks if the server has been
-    /// unresponsive for a while.
+    /// Like [`Lock::release`], for this hold. It can therefore block.
     pub fn release(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);
         hold.lock.end(Some(hold.id), Release::Plain)

@@ -71,7 +71,7 @@ impl Lock {
     }
 
     /// Ends a hold whose job has not started, and removes its period. If the hold's connection is
-    /// gone, this waits until another connection has removed the period.
+    /// gone or shared, this waits until another connection has removed the period.
     pub(crate) fn end_unused(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
         self.begin_end_unused(only).wait()
@@ -79,10 +79,10 @@ impl Lock {
 
     pub(super) fn begin_end_unused(&self, only: Option<HoldId>) -> Operation {
         let parts = self.core.parts();
-        let is_connected = parts.iter().all(|part| part.is_connected());
+        let is_direct = parts.iter().all(|part| part.is_connected() && !part.shares());
         let has_periods = self.core.give_period_back(only);
         let outcome = self.end(only, Release::Abandon);
-        if !has_periods || is_connected && outcome.is_ok() {
+        if !has_periods || is_direct && outcome.is_ok() {
             return outcome.into();
         }
         Operation::removals(&self.core.parts()).map(|removed| {
@@ -201,7 +201,7 @@ impl Lock {
     ///
     /// The calling thread contacts the server itself, so acquiring a free lock needs no switch to
     /// another thread. If the lock is taken, the calling thread does not wait for it to become
-    /// free.
+    /// free. On a shared connection that is under load, the call does not wait at all.
     ///
     /// # Errors
     /// No event follows if this function fails.
@@ -245,6 +245,9 @@ impl Lock {
     /// session timeout. The wait lasts at most the longer of these two timeouts, or 1 s if that is
     /// more. If no confirmation has arrived by then, the lock counts as lost.
     ///
+    /// On a shared connection, the call can also wait up to 2 s until the server has removed a
+    /// reservation or stored a hold period. It succeeds even if that time runs out.
+    ///
     /// # Errors
     /// * `NotHeld`: the lock was not held.
     /// * `Lost`: the lock was lost while it was held. This is returned once; after that the lock
@@ -266,9 +269,9 @@ impl Lock {
 
     /// Releases a lock whose job has not started, and ends its hold period
     /// ([`hold_at_least`](crate::LockOptions::hold_at_least)), so that another client can run the
-    /// job. If the lock has no connection, for example after a loss, the call waits up to 2 s for
-    /// another connection to end the hold period. Otherwise it does not wait. The hold period of a
-    /// read lock stays in force, because other readers may share it.
+    /// job. If the lock's connection is shared, or is gone, for example after a loss, the call
+    /// waits up to 2 s until the hold period is removed. Otherwise it does not wait. The hold
+    /// period of a read lock stays in force, because other readers may share it.
     ///
     /// # Errors
     /// As [`release`](Self::release).

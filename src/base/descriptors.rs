@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 use rustix::process::{Resource, getrlimit};
 
@@ -60,13 +60,6 @@ where
 pub(crate) fn take_standard_streams() -> Vec<File> {
     let files = std::iter::repeat_with(|| File::open("/dev/null")).map_while(io::Result::ok);
     files.take_while(|file| file.as_raw_fd() <= libc::STDERR_FILENO).collect()
-}
-
-/// How many descriptors with a higher number than this one the process may open. A new descriptor
-/// gets the lowest free number, so this is about how many were left when this one was opened.
-pub(crate) fn left_above(descriptor: RawFd) -> u64 {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    limit.saturating_sub(u64::from(descriptor.unsigned_abs()) + 1)
 }
 
 fn limit() -> String {

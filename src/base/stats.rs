@@ -320,14 +320,6 @@ impl Counters {
         self.connections.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// About how many lock objects are held, or are being acquired.
-    pub(crate) fn locks_in_use(&self) -> u64 {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Acquire);
-        let ends = [&self.granted, &self.locked, &self.timeouts, &self.cancelled, &self.failed];
-        let ended = ends.into_iter().map(read).sum();
-        read(&self.begun).saturating_sub(ended) + read(&self.held)
-    }
-
     /// Reads the counters in the reverse of the order in which an acquire writes them. So a count
     /// never exceeds one that includes it, whatever other threads count meanwhile: for example,
     /// `held` never exceeds `acquires`.

@@ -5,8 +5,7 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::idle_connections::IdleConnections;
-use super::pooled_blocking::PooledBlockingConnection;
+use super::query_connections::{QueryConnection, QueryConnections};
 use crate::base::cancellation::{Cancellation, UNCANCELLABLE};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
@@ -68,7 +67,7 @@ impl<'a> Via<'a> {
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(super) target: Arc<Target>,
-    pub(super) idle: Arc<IdleConnections>,
+    pub(super) idle: Arc<QueryConnections>,
     pub(super) counters: Arc<Counters>,
     pub(super) master_check: Arc<Mutex<MasterCheck>>,
     pub(super) connect_timeout: Duration,
@@ -80,19 +79,18 @@ impl Connector {
     /// Runs `talk` with the master of the slot, at the first address that works. Blocks.
     pub(crate) fn run<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Result<T> {
         via.cancellation().check()?;
-        let mut has_tried = false;
         // With sentinels, look up the master before using a pooled connection. A client without
         // locks does not hear of failovers, and a former master would answer that nobody holds the
         // lock.
         if self.target.sentinels().is_none()
-            && let Some(outcome) = self.run_pooled(slot, via, talk, &mut has_tried)
+            && let Some(outcome) = self.run_pooled(slot, via, talk)
         {
             return outcome;
         }
         let addresses = self.addresses(slot, via)?;
         // Try the pool of idle connections after the look-up, which may have shown that one of them
         // leads to the master.
-        if let Some(outcome) = self.run_pooled(slot, via, talk, &mut has_tried) {
+        if let Some(outcome) = self.run_pooled(slot, via, talk) {
             return outcome;
         }
         let is_background = matches!(via, Via::Background { .. });
@@ -120,9 +118,9 @@ impl Connector {
                     self.note_failure(address, !is_reached.get());
                 }
                 if let (Via::Pooled { .. }, Ok(_)) = (via, &outcome)
-                    && let Some(logged_in_at) = blocking.logged_in_at()
+                    && blocking.is_logged_in()
                 {
-                    self.give_back(blocking, login, logged_in_at - begun, begun);
+                    self.give_back(blocking, login, begun);
                 }
                 outcome
             });
@@ -176,29 +174,17 @@ impl Connector {
 
     /// Closes the pooled connections of observers.
     pub(crate) fn close_pooled(&self) {
-        self.idle.close_blocking(|_| true);
+        self.idle.close_all();
     }
 
     /// Runs `talk` on a pooled connection. Returns `None` if a new connection has to do the work.
-    /// Once `has_tried` is set, a pooled connection has failed in this call, and the unused
-    /// connections of locks are left alone.
-    fn run_pooled<T>(
-        &self,
-        slot: Option<u16>,
-        via: Via,
-        talk: Talk<T>,
-        has_tried: &mut bool,
-    ) -> Option<Result<T>> {
+    fn run_pooled<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Option<Result<T>> {
         let Via::Pooled { until, cancellation } = via else { return None };
         // The network may have dropped the pooled connection silently. So keep half of the time for
         // a new one.
         let patience = (via.time_left() / 2).min(self.connect_timeout);
         let begun = Instant::now();
-        let pooled = self.idle.take_blocking(slot);
-        let of_lock = || self.idle.take_over_from_lock(slot, begun + patience);
-        let pooled = if *has_tried { pooled } else { pooled.or_else(of_lock) };
-        let pooled = pooled.filter(|pooled| pooled.took < patience)?;
-        *has_tried = true;
+        let pooled = self.idle.take(slot).filter(|pooled| pooled.took < patience)?;
         let address = pooled.blocking.address().clone();
         let server = self.target.at(&address);
         let mut blocking = pooled.blocking.resume(&server, until);
@@ -207,14 +193,14 @@ impl Connector {
         blocking.set_cancellation(cancellation);
         let outcome = talk(&mut blocking);
         match &outcome {
-            Ok(_) => self.give_back(blocking, pooled.login, pooled.login_time, begun),
+            Ok(_) => self.give_back(blocking, pooled.login, begun),
             // These errors say nothing about the server. Only this connection is closed, because
             // late replies may still arrive on it.
             Err(error) if matches!(error.status(), Status::Unclear | Status::Cancelled) => {}
             // The server may have closed its connections, or may no longer be the master. So drop
             // the other pooled ones too.
             Err(error) => {
-                self.idle.close_blocking(|other| *other.blocking.address() == address);
+                self.idle.close_to(&address);
                 if error.status().is_of_connection() {
                     self.note_failure(&address, false);
                 }
@@ -226,21 +212,13 @@ impl Connector {
         Some(outcome)
     }
 
-    fn give_back(
-        &self,
-        blocking: BlockingConnection,
-        login: u32,
-        login_time: Duration,
-        begun: Instant,
-    ) {
+    fn give_back(&self, blocking: BlockingConnection, login: u32, begun: Instant) {
         if let Some(blocking) = blocking.into_idle() {
-            let (since, took) = (uptime(), begun.elapsed());
-            self.idle.put_blocking(PooledBlockingConnection {
+            self.idle.put(QueryConnection {
                 blocking,
                 login,
-                login_time,
-                since,
-                took,
+                since: uptime(),
+                took: begun.elapsed(),
             });
         }
     }

@@ -6,25 +6,16 @@
 //!
 //! Start with `Connection::serve` in `driver/caller.rs` and `Connection::poll` in `driver/mod.rs`.
 
-mod churn;
 mod connector;
 mod credentials;
-mod descriptor_peak;
 mod driver;
-mod grant_timer;
 mod idle_connections;
 mod list_caches;
-mod login_queue;
-mod login_times;
-mod logins;
 mod master_monitor;
 mod network_path;
 mod orphans;
 mod pool;
-mod pooled_blocking;
-mod queue_flow;
-mod queue_order;
-mod quit;
+mod query_connections;
 pub(crate) mod session;
 mod shared_connections;
 mod witness;
@@ -33,11 +24,4 @@ pub(crate) use connector::Via;
 pub(crate) use credentials::LoginRetry;
 pub(crate) use driver::caller::{Joiner, ReplyReader, Service, ServingThread};
 pub(crate) use driver::{Connection, SUSPENDED_AFTER};
-pub use login_queue::LastUse;
-#[cfg(feature = "simulation")]
-pub use login_queue::{Admission, LoginQueue, QueueAnswer};
-pub(crate) use logins::{ConnectionWaiter, MustWait, QueueEntry};
 pub(crate) use pool::{NewConnection, Pool};
-#[cfg(feature = "simulation")]
-pub use queue_order::Rank;
-pub use queue_order::Wanted;

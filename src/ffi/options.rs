@@ -93,10 +93,14 @@ pub extern "C" fn pl_client_options_set_connect_timeout(
     })
 }
 
-/// Sets how many idle connections the client keeps in its connection pool for later acquires.
+/// Sets how many idle connections the client keeps in its connection pool for later acquires, and how many for later
+/// queries. In a cluster the number counts for each master.
+///
+/// While the client holds or waits for more locks than this, and more than 8, new acquires use a shared connection
+/// instead of their own: see `pl_client_options_set_shared_connection`.
 ///
 /// @param options      the options
-/// @param connections  0 to 1024. The default is 8, and a busy client then keeps further ones for up to 250 ms
+/// @param connections  0 to 1024. The default is 8
 /// @param error        receives the error; may be `NULL`
 /// @return `PL_OK` or `PL_INVALID`
 #[unsafe(no_mangle)]
@@ -160,12 +164,13 @@ pub extern "C" fn pl_client_options_set_password_file(
 }
 
 /// Sets whether all locks of the client share one connection. In a cluster they share one connection to each
-/// master.
+/// master. Without this option, the client shares a connection only beyond 8 locks at a time, or beyond `pool_size` if
+/// that is more.
 ///
-/// With a shared connection, many locks need only a few connections. However, if the connection closes, every lock on
-/// it is lost, except those that use `reconnect`. Lock objects of the client that have the same name wait for each
-/// other in the order of their acquires, and readers hold the lock together. One heartbeat covers all locks on the
-/// connection. Locks whose time settings differ, such as the session timeout, get separate connections.
+/// If a shared connection closes, every lock on it is lost, except those that use `reconnect`. Its lock objects that
+/// have the same name wait for each other in the order of their acquires, and readers hold the lock together. One
+/// heartbeat covers all locks on the connection. Locks whose time settings differ, such as the session timeout, get
+/// separate connections.
 ///
 /// If a shared connection becomes unresponsive, waiters that use this library can reap it. Python's portalocker cannot,
 /// because the name of the connection does not contain the names of the locks.

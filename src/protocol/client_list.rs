@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn only_subscribed_connections_with_the_exact_names_are_candidates() {
         let shared = Names::library_connection_name(SharedConnectionId(9));
-        for lock in ["a", "portalock", "a b", "ä", "{tag}a", "a}"] {
+        for lock in ["a", "portalock-a", "a b", "ä", "{tag}a", "a}"] {
             for names in [Names::new(lock).unwrap(), Names::in_one_slot(lock).unwrap()] {
                 let member = |id| names.client_name(HolderId(id));
                 let list = ClientList::read(&format!(

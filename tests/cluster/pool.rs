@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use portalock::{LockOptions, Wait};
+use portalock::{Client, ClientOptions, LockOptions, Wait};
 
 use crate::support::cluster::Cluster;
 use crate::support::network::Network;
@@ -31,17 +31,21 @@ fn an_observer_with_a_pooled_connection_follows_a_move_and_a_failover() {
 }
 
 #[test]
-fn a_lock_takes_over_the_connection_of_an_observer() {
+fn the_pool_size_counts_for_each_master() {
     needs!(ShardedPubsub);
     let cluster = Cluster::start();
-    let (client, name) = (client(&cluster.url()), cluster.name_at(0, "job"));
-    let holder = lone_lock(&cluster.url(), &name);
-    holder.acquire(Wait::For(LONG)).unwrap();
-    assert_eq!(client.holders(&name, LONG).unwrap().len(), 1);
-    let opened = client.stats().unwrap().connections;
-    holder.release_wait(LONG).unwrap();
-    client.lock(&name, LockOptions::new()).unwrap().acquire(Wait::For(LONG)).unwrap();
-    assert_eq!(client.stats().unwrap().connections, opened);
+    let mut options = ClientOptions::new();
+    options.pool_size(1).unwrap();
+    let client = Client::new(&cluster.url(), options).unwrap();
+    let round = || {
+        for node in 0..2 {
+            let lock = client.lock(&cluster.name_at(node, "job"), LockOptions::new()).unwrap();
+            lock.acquire(Wait::For(LONG)).unwrap();
+            lock.release_wait(LONG).unwrap();
+        }
+        client.stats().unwrap().connections
+    };
+    assert_eq!(round(), round());
 }
 
 #[test]

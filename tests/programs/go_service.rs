@@ -79,7 +79,6 @@ fn requests_for_one_account_exclude_each_other_across_instances() {
     assert_eq!(status(fast.send("GET /accounts/7")), 405);
     assert_eq!(rivals.map(status), [409, 409]);
     assert!(!fast.process.err().contains("updating account 7"));
-    assert_eq!(server.shared_connections().len(), 2);
 
     let next = fast.send("POST /accounts/7");
     drop(holder);

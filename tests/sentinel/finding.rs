@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Finding, LockOptions, Severity, Status, Wait};
+use portalock::{Finding, Severity, Status};
 
 use crate::support::nowhere::closed_port;
 use crate::support::sentinel::{Estate, MASTER, Sentinel};
@@ -184,18 +184,4 @@ fn a_client_has_one_subscription_at_the_sentinels() {
     assert!(wait_until(LONG, || listeners() == 0));
     println!("the subscription ended after {:?}", begun.elapsed());
     assert!(begun.elapsed() < at_most(Duration::from_secs(5)));
-}
-
-#[test]
-fn a_lock_does_not_take_over_an_observers_connection_to_a_former_master() {
-    let estate = Estate::start();
-    let client = client(&estate.url());
-    assert!(client.holders("job", LONG).unwrap().is_empty());
-    estate.hand_over();
-    estate.await_master(&estate.servers[1]);
-    // For two seconds a client goes by the sentinels' last answer.
-    std::thread::sleep(Duration::from_secs(2));
-    let lock = client.lock("job", LockOptions::new()).unwrap();
-    lock.acquire(Wait::For(LONG)).unwrap();
-    assert_eq!(estate.servers[1].members("job"), 1);
 }

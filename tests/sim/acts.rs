@@ -6,12 +6,12 @@ use std::time::Duration;
 use portalock::Status;
 use portalock::protocol::{Mode, Phase};
 use portalock::simulation::{
-    Arrival, AttemptId, HoldId, Input, Job, Join, LastUse, Machine, Notice, Now, Release,
+    Arrival, AttemptId, ConnectionKind, HoldId, Input, Job, Join, Machine, Notice, Now, Release,
     RequestEvent, Session, Wake,
 };
 
 use crate::agenda::{Event, MS, Moment, SECOND, micros};
-use crate::driver::{Driver, Progress};
+use crate::driver::{Driver, NO_SHARING, Progress, choose_connection};
 use crate::host::{Actor, Doing};
 use crate::judge::Begun;
 use crate::setup::{Role, WAKE, is_about_time};
@@ -122,7 +122,11 @@ impl World {
             machine.acquire(hold, mode, wait, arrival, random, now.instant)
         })
         .expect("the lock object is not in use");
+        let sharing = if self.setup.shares[role.host] { self.setup.sharing } else { NO_SHARING };
+        let machines = self.hosts[role.host].actors.iter().map(|it| &self.actors[*it].machine);
+        let shares = choose_connection(sharing, machines) == ConnectionKind::Shared;
         let me = &mut self.actors[actor];
+        me.shares = shares;
         me.serial += 1;
         me.doing = Doing::Acquiring(Job::Acquire(hold));
         me.deadline = None;
@@ -151,8 +155,10 @@ impl World {
             return self.setup.answer_timeout;
         }
         // The steps are the first count and the move from the line. On a shared connection, the
-        // request ahead can also give up at the last moment.
-        (2 + u64::from(self.setup.shares[host])) * self.setup.step
+        // request ahead can also give up at the last moment, and the join can wait in the send queue.
+        let sharing =
+            if self.setup.shares[host] { self.setup.step + self.setup.queueing } else { 0 };
+        2 * self.setup.step + sharing
     }
 
     pub fn cancel(&mut self, actor: usize, serial: u64) {
@@ -168,6 +174,10 @@ impl World {
 
     pub fn stands(&self, host: usize, line: usize) -> bool {
         self.hosts[host].lines[line].as_ref().is_some_and(|place| place.session.is_open())
+    }
+
+    fn is_unshared(&self, host: usize, line: usize) -> bool {
+        self.hosts[host].lines[line].as_ref().is_some_and(|place| !place.is_shared)
     }
 
     /// Adds the membership to a connection. Returns `false` if the connection refuses it.
@@ -200,7 +210,7 @@ impl World {
 
     fn reuse(&mut self, actor: usize, join: &Join) -> bool {
         let host = self.host_of(actor);
-        if self.setup.shares[host]
+        if self.actors[actor].shares
             && let Some(&(_, shared)) =
                 self.hosts[host].shared.iter().rfind(|(its, _)| *its == join.kind.timeouts)
         {
@@ -209,14 +219,15 @@ impl World {
             }
             let has_joined = self.move_in(actor, join, shared);
             if !has_joined && self.stands(host, shared) {
-                // The server has refused a leave. The connection keeps its holds, but takes no more
-                // locks.
+                // The connection keeps its holds, but takes no more locks.
                 self.hosts[host].shared.retain(|(_, line)| *line != shared);
                 self.retire(host, shared);
             }
             return has_joined;
         }
-        while let Some(line) = self.take_given_line(actor).or_else(|| self.hosts[host].pool.pop()) {
+        while !self.actors[actor].shares
+            && let Some(line) = self.hosts[host].pool.pop()
+        {
             if self.move_in(actor, join, line) {
                 return true;
             }
@@ -304,10 +315,7 @@ impl Driver for World {
         let now = self.time(actor).uptime;
         self.actors[actor].status.note(&notice, || now);
         match notice {
-            Notice::Granted { .. } => {
-                self.tell_login_queue_of_grant(actor);
-                self.is_granted(actor, self.actors[actor].machine.token());
-            }
+            Notice::Granted { .. } => self.is_granted(actor, self.actors[actor].machine.token()),
             // A waiter that goes into the line has not asked any member yet.
             Notice::Queued(_) if self.phase_of(actor) == Some(Phase::Waiting) => {
                 self.judge.queued(actor)
@@ -323,26 +331,17 @@ impl Driver for World {
             self.actors[actor].deadline = Some(deadline);
             self.time_up_at(actor, self.hosts[host].clock.moment(deadline) + self.overrun(host));
         }
-        if let Some(wait) = self.poll_login_queue(actor, join) {
-            return wait;
-        }
         if self.reuse(actor, join) {
-            self.drop_queue_entry(actor);
             return Input::Joined { is_new: false };
         }
         if join.connect_within.is_none() {
             return Input::NoConnection;
         }
-        let line = if self.setup.shares[host] {
-            let line = self.dial(host, Some(join.kind.timeouts));
-            self.hosts[host].shared.push((join.kind.timeouts, line));
-            line
-        } else {
-            match self.dial_if_admitted(actor, join) {
-                Ok(line) => line,
-                Err(wait) => return wait,
-            }
-        };
+        let shared_for = self.actors[actor].shares.then_some(join.kind.timeouts);
+        let line = self.dial(host, shared_for);
+        if let Some(timeouts) = shared_for {
+            self.hosts[host].shared.push((timeouts, line));
+        }
         assert!(self.move_in(actor, join, line), "a new connection refuses an acquire");
         Input::Joined { is_new: true }
     }
@@ -360,26 +359,21 @@ impl Driver for World {
         answer
     }
 
-    fn leave_login_queue(&mut self, actor: usize) {
-        self.drop_queue_entry(actor);
-    }
-
-    fn give_back(&mut self, actor: usize, line: usize, last_use: LastUse) {
+    fn give_back(&mut self, actor: usize, line: usize) {
         let host = self.host_of(actor);
-        if self.setup.shares[host] || !self.stands(host, line) {
+        if !self.is_unshared(host, line) || !self.stands(host, line) {
             return;
         }
-        let Some(line) = self.offer_line(host, line, last_use) else { return };
         self.hosts[host].pool.push(line);
         if self.hosts[host].pool.len() > POOL {
-            let surplus = self.hosts[host].pool.remove(0);
-            self.retire(host, surplus);
+            let oldest = self.hosts[host].pool.remove(0);
+            self.retire(host, oldest);
         }
     }
 
     fn discard(&mut self, actor: usize, line: usize) {
         let host = self.host_of(actor);
-        if !self.setup.shares[host] {
+        if self.is_unshared(host, line) {
             self.retire(host, line);
         }
     }

@@ -1,11 +1,11 @@
 //! Tries and short timeouts at a popular lock, in processes that remember contention as a client
 //! does.
 
-use portalock::protocol::{Mutant, Uptime};
+use portalock::protocol::Mutant;
 use portalock::simulation::{BusyLocks, RequestEvent};
 use portalock::{Status, Wait};
 
-use crate::agenda::{MS, Moment, SECOND, span};
+use crate::agenda::{MS, Moment, SECOND};
 use crate::dice::Dice;
 use crate::setup::{Role, Setup};
 use crate::world::{Outcome, World};
@@ -19,7 +19,8 @@ pub struct ContentionMemory {
 
 impl World {
     pub fn remembering_contention(mut self) -> Self {
-        let of_hosts = self.hosts.iter().map(|_| BusyLocks::default()).collect();
+        let of_hosts =
+            (0..self.hosts.len()).map(|host| BusyLocks::new(self.instant(host))).collect();
         self.contention = Some(ContentionMemory { of_hosts, failed_at: 0 });
         self
     }
@@ -30,13 +31,13 @@ impl World {
 
     pub fn expect_contention(&mut self, actor: usize) {
         let Some(busy) = self.busy_locks(actor) else { return };
-        let contention = busy.contention("", || Uptime::after_boot(span(self.now)));
+        let contention = busy.contention("", self.instant(self.host_of(actor)));
         self.actors[actor].machine.expect(contention);
     }
 
     pub fn note_contention(&self, actor: usize, event: &RequestEvent) {
         if let Some(busy) = self.busy_locks(actor) {
-            busy.note("", event, || Uptime::after_boot(span(self.now)));
+            busy.note("", event, || self.instant(self.host_of(actor)));
         }
     }
 
@@ -52,7 +53,7 @@ impl World {
     }
 }
 
-fn role(wait: Wait, section: Moment, think: Moment) -> Role {
+pub fn role(wait: Wait, section: Moment, think: Moment) -> Role {
     Role {
         host: 0,
         lock: 0,
@@ -69,7 +70,8 @@ fn role(wait: Wait, section: Moment, think: Moment) -> Role {
     }
 }
 
-fn run(seed: u64, hosts: usize, roles: Vec<Role>, change: impl FnOnce(&mut Setup)) -> Outcome {
+/// A world with one lock, whose roles take turns among the hosts.
+pub fn world(seed: u64, hosts: usize, roles: Vec<Role>, change: impl FnOnce(&mut Setup)) -> World {
     let mut dice = Dice::with_seed(seed);
     let mut setup = Setup {
         hosts,
@@ -91,7 +93,11 @@ fn run(seed: u64, hosts: usize, roles: Vec<Role>, change: impl FnOnce(&mut Setup
         ..Setup::draw(&mut dice)
     };
     change(&mut setup);
-    World::new(setup, dice).remembering_contention().run()
+    World::new(setup, dice)
+}
+
+fn run(seed: u64, hosts: usize, roles: Vec<Role>, change: impl FnOnce(&mut Setup)) -> Outcome {
+    world(seed, hosts, roles, change).remembering_contention().run()
 }
 
 fn tries_beside_late_releases(seed: u64, mutant: Option<Mutant>) -> Option<String> {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use portalock::Result;
 use portalock::simulation::{
-    Action, AttemptId, Input, Job, Join, LastUse, Machine, Notice, Now, OpResult, Session,
-    SessionOp, pause_error,
+    Action, AttemptId, ConnectionKind, Input, Job, Join, Machine, Notice, Now, OpResult, Session,
+    SessionOp, Sharing, pause_error,
 };
 
 use crate::socket::Plug;
@@ -16,6 +16,17 @@ use crate::socket::Plug;
 /// asked.
 pub fn passing_error() -> portalock::Error {
     pause_error(Duration::ZERO, false)
+}
+
+/// For a process whose threads stand for many processes.
+pub const NO_SHARING: Sharing = Sharing { above: usize::MAX };
+
+/// Chooses the connection of an acquire that has just begun. `machines` are those of its client.
+pub fn choose_connection<'a>(
+    sharing: Sharing,
+    machines: impl Iterator<Item = &'a Machine<usize>>,
+) -> ConnectionKind {
+    sharing.choose(machines.map(Machine::locks_in_use).sum())
 }
 
 pub enum Progress {
@@ -37,8 +48,7 @@ pub trait Driver {
         line: usize,
         call: impl FnOnce(Option<&mut Session<Plug>>) -> R,
     ) -> R;
-    fn give_back(&mut self, _actor: usize, _line: usize, _last_use: LastUse) {}
-    fn leave_login_queue(&mut self, _actor: usize) {}
+    fn give_back(&mut self, _actor: usize, _line: usize) {}
     fn discard(&mut self, _actor: usize, _line: usize) {}
 
     /// In a world without a router the server has one address, which is known at once.
@@ -65,18 +75,14 @@ pub trait Driver {
             input = match self.change(actor, |machine, now| machine.step(job, input, now)) {
                 Action::Wait(until) => return Progress::Pending(until),
                 Action::End(outcome, spare) => {
-                    if matches!(job, Job::Acquire(_)) {
-                        self.leave_login_queue(actor);
-                    }
                     if let Some(line) = spare {
-                        self.give_back(actor, line, LastUse::Served);
+                        self.give_back(actor, line);
                     }
                     return Progress::Ended(outcome);
                 }
                 Action::Join(join) => self.join(actor, &join),
                 Action::Call(line, attempt, call) => self.call(actor, line, attempt, call),
                 Action::Diagnose { error, connection, doubts_topology, .. } => {
-                    self.leave_login_queue(actor);
                     if doubts_topology {
                         self.doubt(actor, connection);
                     }
@@ -109,9 +115,9 @@ pub trait Driver {
             None => ended_session(now).call(&names, attempt, call, now),
         });
         if let OpResult::Stopped { stopped, .. } = result
-            && let Some(last_use) = LastUse::after(stopped)
+            && stopped.was_pending()
         {
-            self.give_back(actor, line, last_use);
+            self.give_back(actor, line);
         }
         Input::Called(result)
     }

@@ -234,7 +234,6 @@ impl World {
         victim.alive = false;
         victim.lines.clear();
         victim.pool.clear();
-        victim.logins = None;
         victim.shared.clear();
         victim.scouts = Default::default();
         victim.list_cache = portalock::simulation::ClientListCache::with_connections();

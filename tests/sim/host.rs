@@ -9,7 +9,6 @@ use portalock::simulation::{AttemptId, ClientListCache, HoldStatus, Job, Machine
 
 use crate::agenda::{Event, Moment};
 use crate::clock::Clock;
-use crate::logins::{Logins, PendingLogin, QueueEntry};
 use crate::scouts::HostScouts;
 use crate::socket::Plug;
 
@@ -39,7 +38,6 @@ pub struct Host {
     pub link_free_at: [Moment; 2],
     pub lines: Vec<Option<Line>>,
     pub pool: Vec<usize>,
-    pub logins: Option<Logins>,
     /// The shared connections, of locks or of scouts. The latest one for some timeouts counts.
     pub shared: Vec<(HoldTimeouts, usize)>,
     pub scouts: HostScouts,
@@ -61,7 +59,7 @@ pub struct Line {
     pub conn: usize,
     /// That one, and with RESP2 the one for other commands.
     pub conns: Range<usize>,
-    pub login: Option<PendingLogin>,
+    pub is_shared: bool,
     pub retired: bool,
     pub visit_due: bool,
     pub ring_due: Option<Moment>,
@@ -79,10 +77,8 @@ pub struct Actor {
     /// The latest attempt, and its connection.
     pub attempt: AttemptId,
     pub line: usize,
-    pub entry: Option<QueueEntry>,
-    /// The number of the latest acquire that has waited in the login queue, until the judge has
-    /// allowed for that.
-    pub has_queued: Option<u64>,
+    /// Whether the latest acquire uses the shared connection.
+    pub shares: bool,
     /// The next time for which the thread has set a timer.
     pub timer: Moment,
 }
@@ -107,8 +103,7 @@ impl Actor {
             cancelled: false,
             attempt: AttemptId::default(),
             line: usize::MAX,
-            entry: None,
-            has_queued: None,
+            shares: false,
             timer: 0,
         }
     }

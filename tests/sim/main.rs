@@ -11,7 +11,7 @@
 //!   packets as events.
 //! * [`fingerprint`]: a hash of all that the clients send. [`trace`]: what their machines do.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the
-//!   connections. [`logins`]: their wait for a new one.
+//!   connections. [`costs`]: a server that needs time.
 //! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the
 //!   checks.
 //! * [`world`]: one run. [`runs`], [`flow`], [`arrivals`], [`overload`], [`recovery`],
@@ -26,6 +26,7 @@ mod agenda;
 mod arrivals;
 mod clock;
 mod contention;
+mod costs;
 mod counters;
 mod dead_waiters;
 #[path = "../support/dice.rs"]
@@ -43,7 +44,6 @@ mod interleaving;
 mod judge;
 mod keys;
 mod lists;
-mod logins;
 mod lua;
 mod network;
 mod node;
@@ -67,6 +67,7 @@ mod socket;
 mod stalls;
 mod trace;
 mod traffic;
+mod turns;
 mod verdicts;
 mod world;
 

@@ -124,9 +124,6 @@ pub struct Conn {
     pub line: usize,
     /// How long the client's operating system keeps the connection while no packet comes.
     pub patience: Moment,
-    pub dialled_at: Moment,
-    /// The round trip of the TCP handshake, once it has ended.
-    pub handshake: Option<Moment>,
     /// Whether a server with costs has got any data on it.
     pub has_spoken: bool,
     /// Whether a failure has ended the connection. The server cannot tell that from a crash.

@@ -1,15 +1,16 @@
 //! Requests for free locks keep arriving at a server that can serve them all, but could not log in
 //! each of them.
 
-use portalock::Wait;
 use portalock::protocol::Mutant;
+use portalock::simulation::Sharing;
+use portalock::{ClientOptions, Wait};
 
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::arrivals::{self, Pace, Patience, member};
+use crate::costs::Costs;
 use crate::effort::share_of;
 use crate::faults::Fault;
-use crate::logins::Costs;
-use crate::node::Ids;
+use crate::network::Buffers;
 use crate::setup::{Role, Setup};
 use crate::world::World;
 
@@ -34,7 +35,8 @@ fn service(seed: u64, patience: Patience, hosts: usize, change: impl FnOnce(&mut
 fn start(seed: u64, actors: Vec<Role>, hosts: usize, change: impl FnOnce(&mut Setup)) -> World {
     let mut world = arrivals::world(seed, actors, 60 * SECOND, |setup| {
         setup.hosts = hosts;
-        setup.shares = vec![false; hosts];
+        setup.shares = vec![true; hosts];
+        setup.sharing = Sharing::of(&ClientOptions::new());
         setup.locks = setup.actors.len();
         setup.unavailable = vec![SECOND; setup.locks];
         setup.answer_timeout = 5 * SECOND;
@@ -46,14 +48,13 @@ fn start(seed: u64, actors: Vec<Role>, hosts: usize, change: impl FnOnce(&mut Se
 }
 
 /// Makes logins costly, and plans the fault for one second.
-fn disturb(setup: &mut Setup, fault: Fault, mutant: Option<Mutant>) {
+fn disturb(setup: &mut Setup, fault: Fault) {
     // With RESP2, the same commands come in several packets.
     let other = if setup.is_resp2 { COSTS.other / 3 } else { COSTS.other };
     setup.costs = Some(Costs { other, ..COSTS });
     // The judge has to allow for the server's backlog.
     setup.queueing = 100 * MS;
     setup.planned = vec![(DISTURBED_AT, fault, SECOND)];
-    setup.mutant = mutant;
 }
 
 struct Recovery {
@@ -69,9 +70,12 @@ fn recovery(
     fault: Fault,
     patience: Patience,
     hosts: usize,
-    mutant: Option<Mutant>,
+    may_share: bool,
 ) -> Recovery {
-    let mut world = service(seed, patience, hosts, |setup| disturb(setup, fault, mutant));
+    let mut world = service(seed, patience, hosts, |setup| {
+        disturb(setup, fault);
+        setup.shares.fill(may_share);
+    });
     let mut run_until = |until| {
         world.run_until(until, |_| false);
         let accepted = (1..world.network.next_id()).filter(|id| world.network[*id].has_spoken);
@@ -100,7 +104,7 @@ fn a_service_recovers_from_a_stall_and_from_a_restart() {
         for fault in [Fault::Stall, Fault::Restart] {
             for (patience, hosts) in PATIENCES.into_iter().flat_map(|its| [(its, 1), (its, 5)]) {
                 let Recovery { grants, connections, violation } =
-                    recovery(seed, fault, patience, hosts, None);
+                    recovery(seed, fault, patience, hosts, true);
                 let case = format!("seed {seed}, {fault:?}, {patience:?}, {hosts} hosts");
                 assert_eq!(violation, None, "{case}");
                 assert!(grants >= RATE * 9 / 10, "{case}: {grants} grants");
@@ -111,25 +115,21 @@ fn a_service_recovers_from_a_stall_and_from_a_restart() {
 }
 
 #[test]
-fn a_fleet_collapses_without_the_login_queue_or_if_it_takes_its_overload_for_a_slow_server() {
-    for mutant in [Mutant::NeverQueueLogins, Mutant::IgnoreOtherLogins] {
-        for fault in [Fault::Stall, Fault::Restart] {
-            let Recovery { grants, connections, .. } =
-                recovery(1, fault, PATIENCES[0], 5, Some(mutant));
-            let case = format!("{mutant:?}, {fault:?}");
-            assert!(grants < RATE / 2, "{case}: {grants} grants");
-            assert!(connections > 2 * RATE as usize, "{case}: {connections} connections");
-        }
+fn a_fleet_collapses_if_each_lock_has_its_own_connection() {
+    for fault in [Fault::Stall, Fault::Restart] {
+        let Recovery { grants, connections, .. } = recovery(1, fault, PATIENCES[0], 5, false);
+        assert!(grants < RATE / 2, "{fault:?}: {grants} grants");
+        assert!(connections > 2 * RATE as usize, "{fault:?}: {connections} connections");
     }
 }
 
-/// The fleet's cold start has already made the logins late, so the stall prolongs a slow spell.
+/// The fleet's cold start has already made the logins late.
 #[test]
-fn a_fleet_that_takes_its_backlog_for_a_slow_server_still_recovers() {
+fn a_fleet_with_resp2_recovers() {
     for seed in 1..=share_of(3) {
         let mut world = service(seed, PATIENCES[0], 10, |setup| {
             setup.is_resp2 = true;
-            disturb(setup, Fault::Stall, None);
+            disturb(setup, Fault::Stall);
         });
         world.run_until(17 * SECOND, |_| false);
         let before = world.stats.sections;
@@ -142,11 +142,11 @@ fn a_fleet_that_takes_its_backlog_for_a_slow_server_still_recovers() {
 
 /// For five seconds after the fault, the server is too slow for the requests. Before and afterwards,
 /// they take four fifths of its time. Returns the grants a second once it has been fast for 4 s.
-fn grants_after_overload(seed: u64, fault: Fault, hosts: usize, mutant: Option<Mutant>) -> u64 {
+fn grants_after_overload(seed: u64, fault: Fault, hosts: usize) -> u64 {
     let [usual, slow] = [800, 1_360].map(|other| Some(Costs { other, ..COSTS }));
     let mut world = service(seed, PATIENCES[0], hosts, |setup| {
         setup.is_resp2 = false;
-        disturb(setup, fault, mutant);
+        disturb(setup, fault);
         (setup.costs, setup.queueing) = (usual, 5 * SECOND);
     });
     world.run_until(DISTURBED_AT, |_| false);
@@ -165,31 +165,50 @@ fn a_service_recovers_from_more_requests_than_the_server_could_serve() {
     for seed in 1..=share_of(4) {
         for fault in [Fault::Stall, Fault::Restart] {
             for hosts in [1, 5, 10] {
-                let grants = grants_after_overload(seed, fault, hosts, None);
+                let grants = grants_after_overload(seed, fault, hosts);
                 assert!(grants >= RATE * 9 / 10, "seed {seed}, {fault:?}, {hosts} hosts: {grants}");
             }
         }
     }
 }
 
+/// The network carries about half of the requests. Returns the grants a second once the send queue
+/// is full.
+fn grants_on_a_narrow_path(seed: u64, patience: Patience, mutant: Option<Mutant>) -> u64 {
+    let mut world = service(seed, patience, 1, |setup| {
+        setup.is_resp2 = false;
+        setup.bandwidth.insert(0, 1_500_000);
+        setup.queueing = 5 * SECOND;
+        setup.mutant = mutant;
+    });
+    world.run_until(6 * SECOND, |_| false);
+    let before = world.stats.sections;
+    world.run_until(9 * SECOND, |_| false);
+    assert_eq!((&world.judge.violation, world.stats.losses), (&None, 0), "seed {seed}");
+    (world.stats.sections - before) / 3
+}
+
 #[test]
-fn an_overload_outlasts_its_cause_if_the_clients_add_connections_or_serve_their_oldest_acquires() {
-    for mutant in [Mutant::AdmitDuringOverload, Mutant::ServeOldestInVain] {
-        // Serving the oldest acquires delays the recovery that much in fewer than half of the runs.
-        let grants = |seed| grants_after_overload(seed, Fault::Restart, 10, Some(mutant));
-        assert!((1..=12).any(|seed| grants(seed) < RATE * 9 / 10), "{mutant:?}");
+fn under_a_lasting_overload_the_newest_requests_are_served() {
+    let cancel = Patience::Cancel(2 * SECOND);
+    for seed in 1..=share_of(4) {
+        for patience in [PATIENCES[0], PATIENCES[1], cancel] {
+            let grants = grants_on_a_narrow_path(seed, patience, None);
+            assert!(grants > RATE / 3, "seed {seed}, {patience:?}: {grants} grants");
+        }
     }
+    assert_eq!(grants_on_a_narrow_path(1, cancel, Some(Mutant::SendOldestJoinsFirst)), 0);
 }
 
 /// The requests want 13 locks, each of which is held for a third of the time. Returns the grants in
 /// the sixth second after a restart.
-fn grants_of_popular_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
+fn grants_of_popular_locks(seed: u64) -> u64 {
     let mut world = service(seed, PATIENCES[0], 1, |setup| {
         for (number, actor) in setup.actors.iter_mut().enumerate() {
             actor.lock = (number * number / 7 + number) % 13;
         }
         setup.is_resp2 = false;
-        disturb(setup, Fault::Restart, mutant);
+        disturb(setup, Fault::Restart);
         // A hand-over takes more packets than a free lock, so each has to cost less.
         setup.costs = Some(Costs { login: 2 * MS, other: 145 });
     });
@@ -201,17 +220,15 @@ fn grants_of_popular_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
 }
 
 #[test]
-fn popular_locks_recover_unless_the_client_takes_its_waiters_for_a_slow_server() {
+fn popular_locks_recover() {
     for seed in 1..=share_of(6) {
-        let grants = grants_of_popular_locks(seed, None);
+        let grants = grants_of_popular_locks(seed);
         assert!(grants >= RATE * 9 / 10, "seed {seed}: {grants} grants");
     }
-    let grants = grants_of_popular_locks(1, Some(Mutant::AdmitContenders));
-    assert!(grants < RATE / 2, "{grants} grants");
 }
 
 /// Each request takes a second lock while it holds its first. Returns how many acquires fail.
-fn failures_with_nested_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
+fn failures_with_nested_locks(seed: u64) -> u64 {
     let timeout = SECOND + 500 * MS;
     let roles = |(number, (_, pace, starts)): (usize, (Wait, Pace, Moment))| {
         let waits = [Wait::For(span(timeout)); 2];
@@ -225,7 +242,7 @@ fn failures_with_nested_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
     let requests = Patience::Timeout(2 * timeout).stream(RATE / 2, WORK);
     let mut world = start(seed, requests.enumerate().flat_map(roles).collect(), 1, |setup| {
         setup.inner_actors = (1..setup.actors.len()).step_by(2).collect();
-        disturb(setup, Fault::Stall, mutant);
+        disturb(setup, Fault::Stall);
     });
     world.run_until(DISTURBED_AT + 6 * SECOND, |_| false);
     assert_eq!(world.judge.violation, None, "seed {seed}");
@@ -234,27 +251,24 @@ fn failures_with_nested_locks(seed: u64, mutant: Option<Mutant>) -> u64 {
 }
 
 #[test]
-fn few_nested_acquires_fail_after_a_stall_unless_they_wait_at_the_end_of_the_queue() {
+fn few_nested_acquires_fail_after_a_stall() {
     for seed in 1..=share_of(6) {
-        let failures = failures_with_nested_locks(seed, None);
+        let failures = failures_with_nested_locks(seed);
         assert!(failures < RATE / 20, "seed {seed}: {failures}");
     }
-    let mutant = Some(Mutant::QueueNestedAcquiresLast);
-    let failures: Vec<_> = (1..=6).map(|seed| failures_with_nested_locks(seed, mutant)).collect();
-    assert!(failures.iter().any(|count| *count > RATE / 2), "{failures:?}");
 }
 
 /// The round trip grows to `round_trip` from one moment to the next. Returns how many requests fail
 /// in each of the following seconds.
-fn failures_after_move(wait: Wait, round_trip: Moment, has_local_proxy: bool) -> Vec<u64> {
+fn failures_after_move(wait: Wait, round_trip: Moment) -> Vec<u64> {
     let far = (round_trip / 2, round_trip / 2 + MS);
     let mut world = service(1, Patience::Timeout(3 * SECOND), 1, |setup| {
         for role in &mut setup.actors {
             role.waits = [wait; 2];
         }
-        // The judge takes its limits from this.
-        setup.latency = far;
-        setup.has_local_proxy = has_local_proxy;
+        // The judge takes its limits from these. Joins queue until the send window has grown.
+        (setup.latency, setup.queueing) = (far, 2 * round_trip);
+        setup.buffers = Buffers::REAL;
     });
     world.setup.latency = NEAR;
     world.run_until(DISTURBED_AT, |_| false);
@@ -270,36 +284,21 @@ fn failures_after_move(wait: Wait, round_trip: Moment, has_local_proxy: bool) ->
 }
 
 #[test]
-fn no_request_fails_because_a_server_on_a_direct_connection_moves_away() {
+fn no_request_fails_because_the_server_moves_away() {
     let short = Wait::For(span(50 * MS));
-    for (wait, round_trip) in [(short, 30), (short, 100), (short, 200), (Wait::Once, 600)] {
-        assert_eq!(failures_after_move(wait, round_trip * MS, false), [0; 8], "{round_trip} ms");
-    }
-}
-
-#[test]
-fn a_client_behind_a_proxy_adapts_to_a_server_that_moves_away() {
-    let short = Wait::For(span(50 * MS));
-    for (wait, round_trip) in [(short, 30), (Wait::Once, 100), (Wait::Once, 200)] {
-        assert_eq!(failures_after_move(wait, round_trip * MS, true), [0; 8], "{round_trip} ms");
-    }
-    // These acquires give up before the client can tell the distance from a stall.
-    for round_trip in [100, 200] {
-        assert_eq!(
-            failures_after_move(short, round_trip * MS, true)[2..],
-            [0; 6],
-            "{round_trip} ms"
-        );
+    // At a greater distance, one connection would not carry this rate.
+    for (wait, round_trip) in [(short, 30), (short, 100), (short, 200), (Wait::Once, 300)] {
+        assert_eq!(failures_after_move(wait, round_trip * MS), [0; 8], "{round_trip} ms");
     }
 }
 
 /// Each request has a thread of its own, and every fourth keeps its connection until the end.
 #[test]
-fn a_client_that_keeps_needing_new_connections_adapts_to_uneven_logins() {
+fn no_request_fails_because_logins_become_uneven() {
     const GAP: Moment = 12 * MS;
     const END: Moment = 10 * SECOND;
     let uneven = (2 * MS, 60 * MS);
-    for (seed, ids) in (1..=share_of(6)).flat_map(|seed| [(seed, Ids::True), (seed, Ids::Untold)]) {
+    for seed in 1..=share_of(6) {
         let role = |number: u64| Role {
             lock: number as usize,
             waits: [Wait::For(span(2 * SECOND)); 2],
@@ -310,20 +309,15 @@ fn a_client_that_keeps_needing_new_connections_adapts_to_uneven_logins() {
             setup.unavailable = vec![SECOND; setup.locks];
             // The judge takes its limits from this.
             setup.latency = uneven;
-            setup.has_local_proxy = true;
-            setup.lists.ids = ids;
+            setup.shares.fill(true);
+            setup.sharing = Sharing::of(&ClientOptions::new());
         });
         world.start();
         world.setup.latency = NEAR;
         world.run_until(DISTURBED_AT, |_| false);
         world.setup.latency = uneven;
-        // Without ids, the client has to wait for a slow spell to last, and acquires can fail meanwhile.
-        if ids == Ids::Untold {
-            world.run_until(DISTURBED_AT + 5 * SECOND, |_| false);
-            (world.stats.failures, world.stats.timeouts) = (0, 0);
-        }
         world.run_until(END, |_| false);
         let failures = world.stats.failures + world.stats.timeouts;
-        assert_eq!((failures, world.judge.violation), (0, None), "seed {seed}, {ids:?}");
+        assert_eq!((failures, world.judge.violation), (0, None), "seed {seed}");
     }
 }

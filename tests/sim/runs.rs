@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use portalock::protocol::Mutant;
+use portalock::simulation::Sharing;
 
 use crate::agenda::SECOND;
 use crate::dice::Dice;
@@ -202,4 +203,16 @@ fn trace_of(seed: u64) -> Vec<String> {
 fn heirs_keep_the_promises_under_all_faults() {
     let mutant = Some(Mutant::InheritWithoutOverload);
     assert_eq!(run_many(1, |seed| seed <= share_of(SEEDS / 8), mutant), Ok(()));
+}
+
+/// These processes have few threads, so they share from their second or third lock on.
+#[test]
+fn processes_with_both_kinds_of_connection_keep_all_promises() {
+    for seed in 1..=share_of(SEEDS) {
+        let mut world = world(seed, None);
+        if world.setup.shares.contains(&true) {
+            world.setup.sharing = Sharing { above: 1 + seed as usize % 2 };
+            assert_eq!(world.run().violation, None, "seed {seed}");
+        }
+    }
 }

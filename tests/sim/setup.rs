@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portalock::protocol::{HoldTimeouts, Mutant, Names, drift_in};
-use portalock::simulation::{Machine, Settings};
+use portalock::simulation::{Machine, Settings, Sharing};
 use portalock::{LockOptions, Status, Wait};
 
 use crate::agenda::{MS, Moment, SECOND, micros, span};
 use crate::arrivals::Pace;
+use crate::costs::Costs;
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
 use crate::interleaving::Interleaving;
-use crate::logins::Costs;
 use crate::network::Buffers;
 use crate::node::{Echoes, Lists};
 
@@ -36,8 +36,8 @@ pub struct Setup {
     pub buffers: Buffers,
     /// Without them the server needs no time.
     pub costs: Option<Costs>,
-    /// Whether a TCP handshake shows only the way to a proxy on the same host.
-    pub has_local_proxy: bool,
+    /// The rule of the processes in `shares`. The others give each lock its own connection.
+    pub sharing: Sharing,
     /// The actors whose acquire is nested in that of the previous actor. Each begins at that actor's
     /// grant, and that actor releases when the inner one has finished.
     pub inner_actors: BTreeSet<usize>,
@@ -148,7 +148,7 @@ impl Setup {
             bandwidth: BTreeMap::new(),
             buffers: Buffers::SMALL,
             costs: None,
-            has_local_proxy: false,
+            sharing: Sharing::ALWAYS,
             inner_actors: BTreeSet::new(),
             name_padding: 0,
             queueing: 0,

@@ -304,7 +304,7 @@ fn all_of_100_standbys_take_over_within_20_seconds_with_resp2() {
 
 #[test]
 fn all_of_500_standbys_take_over_on_a_narrow_link() {
-    must_pass(2, |trial| take_over(trial, 500, NARROW, 120 * SECOND));
+    must_pass(2, |trial| take_over(trial, 500, NARROW, 30 * SECOND));
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl World {
             session,
             conn,
             conns,
-            login: None,
+            is_shared: timeouts.is_some(),
             retired: false,
             visit_due: false,
             ring_due: None,
@@ -90,7 +90,6 @@ impl World {
         self.agenda.put(at, Event::Up(conn));
         self.network[conn].life = self.hosts[host].life;
         self.network[conn].line = line;
-        self.network[conn].dialled_at = self.now;
         // The socket accepts bytes only after `open_gate`.
         self.network[conn].socket.borrow_mut().room = 0;
         plug
@@ -237,9 +236,6 @@ impl World {
         }
         let here = self.hosts[host].life == self.network[conn].life && self.hosts[host].alive;
         while let Some(packet) = self.network.arrival(conn, DOWN, self.now) {
-            if packet == Packet::Accepted {
-                self.network[conn].handshake = Some(self.now - self.network[conn].dialled_at);
-            }
             if here && self.network[conn].reach_client(packet) {
                 self.wake_line(conn);
             }
@@ -327,7 +323,6 @@ impl World {
         for conn in conns {
             self.pump_socket(conn, watched);
         }
-        self.report_login(host, line);
         self.may_have_decided(host, line);
         for (attempt, what) in told {
             self.heard(host, attempt, what);

@@ -296,12 +296,6 @@ impl World {
             let event = Event::TimeUp { actor, serial, paused: paused_for };
             return self.agenda.put(self.now + paused_for - paused, event);
         }
-        // The wait for a connection is one more step of a first attempt.
-        if self.actors[actor].has_queued.take() == Some(serial) {
-            return self
-                .agenda
-                .put(self.now + self.setup.step, Event::TimeUp { actor, serial, paused });
-        }
         self.judge.violates(format!("actor {actor} still waits after its timeout"));
     }
 }

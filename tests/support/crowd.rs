@@ -38,7 +38,7 @@ impl Crowd {
     /// Creates `count` locks, each with its own connection. No acquire starts yet.
     pub fn at(url: &str, name: &str, count: usize) -> Self {
         let mut options = ClientOptions::new();
-        options.pool_size(1).unwrap();
+        options.pool_size(1024).unwrap();
         Self::of(Client::new(url, options).unwrap(), name, count)
     }
 

@@ -18,6 +18,11 @@ pub fn client(url: &str) -> Client {
     Client::new(url, ClientOptions::new()).unwrap()
 }
 
+/// A client whose locks all get their own connections, as those of separate processes would.
+pub fn roomy_client(url: &str) -> Client {
+    Client::new(url, ClientOptions::new().pool_size(1024).unwrap().clone()).unwrap()
+}
+
 pub fn lock(client: &Client, name: &str) -> Lock {
     client.lock(name, LockOptions::new()).unwrap()
 }

@@ -265,6 +265,8 @@ static WHY: Mutex<String> = Mutex::new(String::new());
 
 fn options_of<'a>(words: impl Iterator<Item = &'a str>) -> (ClientOptions, LockOptions) {
     let (mut client, mut lock) = (ClientOptions::new(), LockOptions::new());
+    // A worker's crowd stands for many processes.
+    client.pool_size(1024).unwrap();
     for word in words {
         let (name, number) = word.split_once('=').unwrap();
         let span = millis(number);

@@ -56,13 +56,13 @@ func run(url, address string, workTime time.Duration) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	// One client serves all requests. Without the option, each running request would need its own connection.
-	locks, err := portalock.NewClient(url, portalock.WithSharedConnection())
+	// One client serves all requests.
+	locks, err := portalock.NewClient(url)
 	if err != nil {
 		return err
 	}
 	defer locks.Close()
-	// Locks on a shared connection are lost together, so the leader's lock has a client of its own.
+	// The locks of a busy client share a connection and are lost together, so the leader's lock has its own client.
 	leaderClient, err := portalock.NewClient(url)
 	if err != nil {
 		return err

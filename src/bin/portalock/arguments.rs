@@ -106,7 +106,7 @@ pub enum Command {
     /// Use this to find out why you cannot get a lock. It lists the holders of each lock and then
     /// the waiters in queue order, without joining the queue itself. Each client reports its own
     /// details, so the times come from that client's clock. Waiters that share a connection, as
-    /// those of a semaphore or with the shared_connection option do, can be missing from the list.
+    /// those of a semaphore or of a client with many locks do, can be missing from the list.
     ///
     /// "no answer from" marks a client that is connected but unresponsive. A holder shown as "away"
     /// is disconnected or stalled, but keeps its lock because it uses --reconnect.

@@ -35,6 +35,10 @@ impl Waiters {
         self.patient_writers > 0
     }
 
+    pub(super) fn patient_writers(&self) -> usize {
+        self.patient_writers
+    }
+
     pub(super) fn first(&self) -> Option<&Membership> {
         self.all.first_key_value().map(|(_, first)| &**first)
     }

@@ -6,7 +6,7 @@ use super::actions::{Caller, Progress};
 use super::lock_core::{LockCore, now};
 use crate::base::error::{Error, Result, Status};
 use crate::connection::session::AttemptId;
-use crate::lock::state::{Machine, not_held_error};
+use crate::lock::state::{Machine, STORE_PATIENCE, not_held_error};
 use crate::runtime::uptime;
 
 /// A question to the server whether a hold still exists, until it is answered.
@@ -15,8 +15,17 @@ pub(super) struct Check {
     /// When the server was asked. `None` if the hold was certain without asking.
     asked: Option<Instant>,
     until: Instant,
-    /// Whether the lock counts as lost without an answer, as at a plain release.
-    is_of_release: bool,
+    unanswered: Unanswered,
+}
+
+/// What it means if the server does not answer a check in time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unanswered {
+    Unclear,
+    /// The lock counts as lost, as at a plain release.
+    Lost,
+    /// The hold was certain without asking. The check only waits for the commands before it.
+    Held,
 }
 
 impl LockCore {
@@ -34,20 +43,28 @@ impl LockCore {
             if self.handle.options.reconnect { is_believed() } else { is_fresh }
         };
         if !is_certain {
-            connection.verify(&self.names);
+            connection.verify(&self.names, attempt);
         }
         Ok(Check {
             attempt,
             asked: (!is_certain).then_some(asked),
             until: until.unwrap_or(asked + limit),
-            is_of_release: false,
+            unanswered: Unanswered::Unclear,
         })
     }
 
     /// Begins the check that stands for the confirmation of a plain release.
     pub(super) fn begin_check_of_release(&self) -> Result<Check> {
         let until = Instant::now() + self.inner().machine.settings().release_limit();
-        Ok(Check { until, is_of_release: true, ..self.begin_check(None)? })
+        let check = self.begin_check(None)?;
+        // If the process exits, the server drops the commands that it has not read yet. Behind those
+        // of other locks, the period could be among them.
+        if check.asked.is_none() && self.shares() && self.inner().machine.period_storage().is_none()
+        {
+            let check = self.begin_check(Some(Instant::now() + STORE_PATIENCE))?;
+            return Ok(Check { unanswered: Unanswered::Held, ..check });
+        }
+        Ok(Check { until, unanswered: Unanswered::Lost, ..check })
     }
 
     /// Returns the result of a check. Only `Caller::Waiting` blocks until the answer has come.
@@ -71,7 +88,8 @@ impl LockCore {
                     inner = self.sleep(inner, Some(check.until));
                     continue;
                 }
-                _ if !check.is_of_release => {
+                _ if check.unanswered == Unanswered::Held => Ok(()),
+                _ if check.unanswered == Unanswered::Unclear => {
                     let text = "the server has not confirmed the lock in time; it may be lost";
                     Err(Error::new(Status::Timeout, text))
                 }

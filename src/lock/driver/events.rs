@@ -40,6 +40,8 @@ pub struct Event {
     /// The latest acquire of the lock at the time of the event.
     pub(super) hold: HoldId,
     pub(crate) tag_owner: Option<Arc<TagOwner>>,
+    /// The queue numbers its events in their order, from 1.
+    pub(super) serial: u64,
 }
 
 /// Keeps a lock's tag from being given to another lock. Each event shares it, so that a program
@@ -48,7 +50,7 @@ pub(crate) type TagOwner = dyn Debug + Send + Sync + RefUnwindSafe;
 
 impl Event {
     fn without_lock(kind: EventKind) -> Self {
-        Self { kind, name: String::new(), tag: 0, hold: HoldId(0), tag_owner: None }
+        Self { kind, name: String::new(), tag: 0, hold: HoldId(0), tag_owner: None, serial: 0 }
     }
 
     fn is_grant_of(&self, hold: HoldId) -> bool {
@@ -91,6 +93,8 @@ pub enum EventKind {
 pub(super) struct EventSource {
     /// The events of acquires with a lower number are unwanted.
     first_wanted: AtomicU64,
+    /// The serial number of its latest event. The queue's mutex guards it.
+    latest: AtomicU64,
 }
 
 impl EventSource {
@@ -154,6 +158,8 @@ struct QueuedEvents {
     events: VecDeque<(Topic, Event)>,
     /// The events that wait for room in `events`.
     backlog: EventBacklog,
+    /// The serial number of the latest event.
+    latest: u64,
     closed: bool,
 }
 
@@ -304,7 +310,10 @@ impl Events {
         if queue.closed || !source.wants(&event) {
             return;
         }
-        queue.push(Topic::of(&event, source.address()), event);
+        queue.latest += 1;
+        let serial = queue.latest;
+        source.latest.store(serial, Ordering::Relaxed);
+        queue.push(Topic::of(&event, source.address()), Event { serial, ..event });
         if queue.events.len() == 1 {
             self.raise(queue);
         }
@@ -312,7 +321,8 @@ impl Events {
 
     /// Adds an event that belongs to no lock object.
     pub(crate) fn push_without_lock(self: &Arc<Self>, kind: EventKind) {
-        static NO_LOCK: EventSource = EventSource { first_wanted: AtomicU64::new(0) };
+        static NO_LOCK: EventSource =
+            EventSource { first_wanted: AtomicU64::new(0), latest: AtomicU64::new(0) };
         self.push(Event::without_lock(kind), &NO_LOCK);
     }
 
@@ -340,7 +350,9 @@ impl Events {
     /// Removes the unwanted events of a lock.
     pub(super) fn forget(&self, source: &EventSource) {
         let mut queue = lock(&self.queue);
-        if queue.events.is_empty() {
+        // Usually the program has fetched all events of the lock, and the queue has only later ones.
+        let latest = source.latest.load(Ordering::Relaxed);
+        if queue.events.front().is_none_or(|(_, oldest)| latest < oldest.serial) {
             return;
         }
         queue.forget(source);

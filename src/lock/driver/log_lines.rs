@@ -3,9 +3,8 @@
 use std::fmt::Display;
 use std::time::Instant;
 
-use crate::base::first_time::warn_once;
 use crate::connection::session::Obstacle;
-use crate::lock::state::{Notice, SLOW_LOGINS};
+use crate::lock::state::Notice;
 use crate::protocol::HolderId;
 
 /// The lock and the acquire that a line is about.
@@ -37,7 +36,6 @@ pub(super) fn log(notice: &Notice, subject: &LogSubject<'_>, pause_hint: &str) {
             channel, holder:%, state = "waiting", status:? = error.status();
             "the server cannot be used, and the acquire keeps trying: {error}"
         ),
-        Notice::SlowLogins => warn_once!("acquires give up without a connection: {SLOW_LOGINS}"),
         Notice::Queued(ahead) => {
             log::debug!(channel, holder:%, state = "waiting", ahead; "others come first")
         }

@@ -38,27 +38,39 @@ impl LockCore {
             None => PreviousHold::Released,
         };
         let hold = self.handle.begin(previous, wait, |hold, wait| {
-            let mut contention = self.pool.busy_locks.contention(self.names.channel(), uptime);
+            let now = Instant::now();
+            let mut contention = self.pool.busy_locks.contention(self.names.channel(), now);
             // `crowd` says that the lock was crowded a moment ago. An acquire that does not wait
             // then only asks the holder, and may give up without joining the lock channel. The
             // parts of a lock set or a semaphore must not do that: competing sets and semaphores
             // notice each other only by joining.
             contention.crowd &= !self.handle.is_part();
             inner.machine.expect(contention);
-            inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())
+            inner.machine.acquire(hold, mode, wait, arrival(), random, now)
         })?;
+        self.choose_connection(&mut inner);
         inner.login_facts = login_facts;
         inner.login_retry = login_retry;
         inner.login_retry.follows_term = self.handle.follows_term();
         Ok(hold)
     }
 
-    /// Hands an acquire over to the keep-alive thread. Returns `false` if the lock was granted
-    /// meanwhile.
+    /// Hands an acquire over to the keep-alive thread, and wakes that thread.
     pub(super) fn leave_to_keep_alive(
         self: &Arc<Self>,
         hold: HoldId,
         done: Option<AcquiredCallback>,
+    ) -> Result<()> {
+        self.hand_over(hold, done, || self.alarm.wake()).map(drop)
+    }
+
+    /// Hands an acquire over to the keep-alive thread, whose alarm `set_alarm` has to set. Returns
+    /// `false` if the lock was granted meanwhile.
+    fn hand_over(
+        self: &Arc<Self>,
+        hold: HoldId,
+        done: Option<AcquiredCallback>,
+        set_alarm: impl FnOnce(),
     ) -> Result<bool> {
         let (mut started, mut inner) = (lock(&self.started), self.inner());
         if !inner.machine.is_acquiring(hold) {
@@ -68,13 +80,12 @@ impl LockCore {
             self.change(&mut inner, |machine, now| {
                 machine.abort(Job::Acquire(hold), error.message(), now.instant)
             });
-            let _entry = inner.queue_entry.take();
-            drop(inner);
             return Err(error);
         }
         *started = Some(hold);
         self.handle.report_to(done);
-        self.alarm.wake();
+        drop(inner);
+        set_alarm();
         Ok(true)
     }
 
@@ -122,14 +133,20 @@ impl Lockable for LockCore {
         done: Option<AcquiredCallback>,
     ) -> Result<HoldId> {
         let hold = self.begin(mode, wait)?;
-        self.leave_to_keep_alive(hold, done).map(|_| hold)
+        self.leave_to_keep_alive(hold, done).map(|()| hold)
     }
 
     fn start_here(self: Arc<Self>, mode: Mode, wait: Wait) -> Result<bool> {
         let hold = self.begin(mode, wait)?;
+        // The keep-alive thread need not wake up just to set its alarm. A change before the alarm
+        // was started has not rung it, so drive once more.
+        let set_alarm = || match drive(&self, Job::Acquire(hold), Caller::Polling) {
+            Progress::Pending(until) => self.alarm.by(until),
+            Progress::Ended(_) => self.alarm.wake(),
+        };
         match drive(&self, Job::Acquire(hold), Caller::Brief) {
             Progress::Ended(outcome) => outcome?,
-            Progress::Pending(_) if self.leave_to_keep_alive(hold, None)? => return Ok(false),
+            Progress::Pending(_) if self.hand_over(hold, None, set_alarm)? => return Ok(false),
             Progress::Pending(_) => {}
         }
         self.unless_closed(hold).map(|()| true)

@@ -54,19 +54,6 @@ pub(crate) fn pause_hint(may_be_fixed: bool) -> &'static str {
     if may_be_fixed { HINT } else { "" }
 }
 
-/// Says why requests wait in the login queue, and what avoids that.
-pub(crate) const SLOW_LOGINS: &str = "the server is slow to accept connections; with shared_connection, all locks of a client need only one";
-
-pub(super) fn login_queue_error(waited: Duration) -> Error {
-    let text = format!("no connection for {} ms: {SLOW_LOGINS}", waited.as_millis());
-    Error::new(Status::Unresponsive, text)
-}
-
-/// Adds the cause to the error of a request that has spent part of its time in the login queue.
-pub(super) fn after_login_queue(error: &Error) -> Error {
-    Error::new(error.status(), format!("{error}; {SLOW_LOGINS}"))
-}
-
 pub(super) fn orphan_error() -> Error {
     let why = "a reservation from an earlier attempt was not removed in time";
     Error::new(Status::Server, format!("it is unclear whether the lock is held: {why}"))

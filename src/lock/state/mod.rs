@@ -36,14 +36,15 @@ mod time_limit;
 mod wait_status;
 
 pub use arrival::Arrival;
-pub(crate) use errors::{
-    SLOW_LOGINS, closed_error, in_use_error, is_giving_up, lost_error, not_held_error, pause_hint,
-};
 pub use errors::{cancelled_error, pause_error};
+pub(crate) use errors::{
+    closed_error, in_use_error, is_giving_up, lost_error, not_held_error, pause_hint,
+};
 pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now, PeriodRemoval, Wake};
-pub use join::{Join, Queueing};
+pub use join::Join;
 pub use lock::Machine;
 pub use release::Release;
+pub(crate) use release::STORE_PATIENCE;
 pub(crate) use retry::is_passing;
 pub use settings::Settings;
 pub(crate) use wait_status::THIS_PROCESS;

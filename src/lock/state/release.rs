@@ -11,6 +11,10 @@ use crate::connection::session::{Ask, AttemptId, OpResult, Orphan, SessionOp, St
 use crate::protocol::hold::Storage;
 use crate::protocol::{AwaitedReply, ReplyTimer};
 
+/// How long a release waits until the server has stored its period, or has removed a reservation or
+/// an unused period.
+pub(crate) const STORE_PATIENCE: Duration = Duration::from_secs(2);
+
 /// How the program ends a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
@@ -148,6 +152,9 @@ impl<C: Clone> Releasing<C> {
                 (Release::Confirmed(until), Stopped::Ended) if settings.reconnects() => {
                     ConfirmationLimit::Until(until)
                 }
+                (Release::Plain, Stopped::Unproven) if settings.reconnects() => {
+                    ConfirmationLimit::Until(now + STORE_PATIENCE)
+                }
                 (Release::Plain, Stopped::Unproven) => {
                     let reply = AwaitedReply { since: now, limit: settings.release_limit() };
                     ConfirmationLimit::OfReply(reply, ReplyTimer::new())
@@ -164,6 +171,8 @@ impl<C: Clone> Releasing<C> {
             (None, _) => action_for(SessionOp::Release(self.ask(settings))),
             _ if self.is_confirmed => end(Ok(())),
             (Some(until), _) if now < until => Action::Wait(Some(until)),
+            // The reservation has kept the lock until the release, and its removal goes on.
+            _ if self.how == Release::Plain && settings.reconnects() => end(Ok(())),
             (_, Input::Called(OpResult::CaughtUp)) => end(Err(unconfirmed_release_error())),
             // Read once more before giving up: this process may have been suspended, with the
             // answer unread.

@@ -169,23 +169,6 @@ impl RetryPolicy {
         self.limit_of(steps).map_or(at, |limit| limit.min(at))
     }
 
-    /// Until when the attempt may wait in the login queue. Unlike the attempt's own steps, that
-    /// wait never lasts longer than one step beyond the timeout.
-    pub fn queue_limit(&self) -> Option<Instant> {
-        let step = self.first.map_or(Duration::ZERO, |first| first.step);
-        Some(self.bounded(1, self.deadline? + step))
-    }
-
-    /// Whether a further step of the server would give the attempt more time.
-    pub fn may_overrun(&self, now: Instant) -> bool {
-        self.first.is_some_and(|first| now < first.end)
-    }
-
-    /// Whether the acquire ends at its first error.
-    pub fn is_single(&self) -> bool {
-        self.once
-    }
-
     /// Whether the time is up. `answered` says that another member is known to come first.
     pub fn is_overdue(&self, answered: bool, now: Instant) -> bool {
         let limit = if answered { self.deadline } else { self.limit() };
@@ -204,9 +187,12 @@ impl RetryPolicy {
             self.first = None;
         }
         let over = self.is_overdue(false, now);
+        // If the deadline has cut an attempt short, its silence says nothing about the server. The
+        // error of the previous attempt does.
         let silent = matches!(error.status(), Status::Unresponsive | Status::Unreachable);
-        if silent && over {
-            return Next::End(self.better_error(now).unwrap_or(error));
+        let brief = self.attempt_elapsed(now) * 2 < self.elapsed(now);
+        if silent && brief && over {
+            return Next::End(self.before.take().unwrap_or(error));
         }
         // An acquire with `Wait::Once` normally ends at its first error. But if it has met a new
         // master's pause, it tries again, because another failover may have caused this error.
@@ -219,13 +205,6 @@ impl RetryPolicy {
             return Next::Retry(now);
         }
         Next::Retry(now + self.backoff.advance())
-    }
-
-    /// Returns the error of the previous attempt, if the deadline has left this one so little time
-    /// that its silence says nothing about the server.
-    pub fn better_error(&mut self, now: Instant) -> Option<Error> {
-        let is_brief = self.attempt_elapsed(now) * 2 < self.elapsed(now);
-        self.before.take_if(|_| is_brief)
     }
 
     /// Allows another attempt at this time, after an error that would end the acquire.

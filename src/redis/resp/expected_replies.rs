@@ -11,7 +11,7 @@ const ANY: u8 = 0;
 
 /// The usual replies to a series of commands: those for a free lock. If anything else comes, the
 /// parser reads it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ExpectedReplies {
     pub(crate) text: Vec<u8>,
     /// For how many commands `text` has the reply that they get if the lock is free.

@@ -6,9 +6,8 @@ use redis::Value;
 
 use crate::protocol::Name;
 
-/// Two commands without arguments, for senders that read the reply themselves.
+/// A command without arguments, for senders that read the reply themselves.
 pub(crate) const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
-pub(crate) const QUIT: &[u8] = b"*1\r\n$4\r\nQUIT\r\n";
 
 #[derive(Clone, Copy)]
 pub(crate) enum Word<'a> {

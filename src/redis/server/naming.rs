@@ -12,9 +12,6 @@ pub(super) enum Naming {
     Unnamed,
     /// The connection has had a name, and may still have it.
     Named,
-    /// The connection may still have the name of a member that has left: the server has forbidden a
-    /// later command, which may have been the one that removes the name.
-    Kept,
     /// The server has refused `CLIENT SETNAME` with this error text. If it also forbids the key
     /// check after the join, the user has only an observer's rights, and the acquire fails.
     /// Otherwise the library only warns.
@@ -28,9 +25,6 @@ impl Naming {
         match (expect, refusal, &*self) {
             (Expect::Named, None, _) => *self = Self::Named,
             (Expect::Named, Some(refusal), _) => return self.refused(refusal),
-            (Expect::BestEffort, Some(refusal), Self::Named) if is_forbidden(refusal) => {
-                *self = Self::Kept
-            }
             // A user that may neither set a name nor check keys has the documented rules for
             // observers, and must not lock.
             (Expect::KeysChecked(_), Some(refusal), Self::Refused(why))
@@ -49,7 +43,7 @@ impl Naming {
         match self {
             // The connection may still have an earlier member's name. Waiters would take that
             // member for silent, and so reap the new holder.
-            Self::Named | Self::Kept => {
+            Self::Named => {
                 let text = format!("the server does not rename the connection: {refusal}");
                 return Err(Error::new(Status::Disconnected, text));
             }

@@ -66,6 +66,10 @@ pub trait Transport {
     fn steps(&self) -> u32 {
         self.is_connected().into()
     }
+    /// Whether the connection has used up half of what it can ever send.
+    fn is_worn(&self) -> bool {
+        false
+    }
     /// Writes buffered bytes, as many as the socket takes now.
     fn push(&mut self) -> io::Result<()> {
         Ok(())

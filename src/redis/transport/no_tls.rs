@@ -40,6 +40,10 @@ impl TlsSession {
         self.0
     }
 
+    pub(super) fn is_worn(&self) -> bool {
+        self.0
+    }
+
     pub(super) fn is_handshaking(&self) -> bool {
         self.0
     }

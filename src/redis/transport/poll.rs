@@ -1,6 +1,6 @@
 //! Waits until sockets are ready.
 
-use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,11 +30,6 @@ impl Sockets {
     /// The socket that receives the messages of channels.
     pub(crate) fn first(&self) -> Arc<OwnSocket> {
         self.first.clone()
-    }
-
-    /// The highest descriptor number among the sockets.
-    pub(crate) fn highest_descriptor(&self) -> RawFd {
-        self.first.as_raw_fd().max(self.second.as_ref().map_or(0, |second| second.as_raw_fd()))
     }
 
     /// Returns the connection's sockets, each with its value from the array. Only RESP2 has a

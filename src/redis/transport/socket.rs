@@ -4,7 +4,6 @@ use std::io;
 use std::mem::ManuallyDrop;
 use std::ops::Deref;
 use std::os::fd::{AsRawFd, RawFd};
-use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
@@ -41,26 +40,6 @@ impl OwnSocket {
             Self { socket: ManuallyDrop::new(socket), generation }
         });
         Ok((one, other))
-    }
-
-    /// The kernel's estimate of a TCP socket's round trip. `None` once it has repeated a packet.
-    #[cfg(all(target_os = "linux", not(like_macos)))]
-    pub(super) fn unrepeated_round_trip(&self) -> Option<Duration> {
-        // SAFETY: the struct has only integers, for which zero is valid.
-        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-        let mut size = size_of_val(&info) as libc::socklen_t;
-        // SAFETY: the kernel writes at most `size` bytes to `info`.
-        let code = unsafe {
-            let info = (&raw mut info).cast();
-            libc::getsockopt(self.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, info, &mut size)
-        };
-        (code == 0 && info.tcpi_total_retrans == 0)
-            .then(|| Duration::from_micros(info.tcpi_rtt.into()))
-    }
-
-    #[cfg(not(all(target_os = "linux", not(like_macos))))]
-    pub(super) fn unrepeated_round_trip(&self) -> Option<Duration> {
-        None
     }
 }
 

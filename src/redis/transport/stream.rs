@@ -98,33 +98,6 @@ impl Stream {
         }
     }
 
-    pub(crate) fn is_tcp(&self) -> bool {
-        self.keepalive.is_some()
-    }
-
-    /// The round trip of the TCP handshake, which has just ended. The kernel measures it, so a busy
-    /// process does not distort it. `None` if a packet had to be repeated, which a server with a
-    /// full backlog causes too, and on systems other than Linux.
-    pub(crate) fn handshake_round_trip(&self) -> Option<Duration> {
-        if self.is_tcp() { self.socket.unrepeated_round_trip() } else { None }
-    }
-
-    /// Like [`receive`](Transport::receive), but returns zero only once the peer has closed the
-    /// socket itself. With TLS, `receive` already does so at the peer's `close_notify`.
-    pub(crate) fn receive_until_closed(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.receive(buffer)?;
-        let (0, Layer::Tls(tls)) = (count, &mut self.layer) else { return Ok(count) };
-        let mut socket = NoSigpipe(&self.socket);
-        let rest = socket.read(buffer);
-        // Some proxies keep the socket open until their `close_notify` is answered. A peer that has
-        // closed it gets no answer, because its system would respond with a reset.
-        if rest.is_err() {
-            tls.farewell(&mut socket);
-        }
-        self.layer = Layer::Plain;
-        rest
-    }
-
     /// The socket. It stays open while a clone of it exists.
     pub(super) fn socket(&self) -> Arc<OwnSocket> {
         self.socket.clone()
@@ -190,6 +163,10 @@ impl Transport for Stream {
     fn steps(&self) -> u32 {
         let steps = if let Layer::Tls(tls) = &self.layer { tls.steps() } else { 0 };
         u32::from(self.connected) + steps
+    }
+
+    fn is_worn(&self) -> bool {
+        matches!(&self.layer, Layer::Tls(tls) if tls.is_worn())
     }
 
     fn push(&mut self) -> io::Result<()> {

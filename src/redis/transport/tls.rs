@@ -9,7 +9,7 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, SupportedCipherSuite};
 
 use super::basic_constraints::is_end_entity;
 use super::crypto::crypto_provider;
@@ -72,7 +72,7 @@ impl Tls {
         };
         let connection =
             ClientConnection::new(loaded.config.clone(), name.clone()).map_err(failure)?;
-        Ok(TlsSession { connection, name, verifier: loaded.verifier.clone(), steps: 0 })
+        Ok(TlsSession { connection, name, verifier: loaded.verifier.clone(), steps: 0, records: 0 })
     }
 }
 
@@ -192,6 +192,9 @@ fn end_of(certificate: &CertificateDer<'static>) -> Option<Duration> {
     }
 }
 
+/// The most bytes of data in one record.
+const RECORD_BYTES: usize = 16 * 1024;
+
 /// The state of one TLS connection. No function blocks.
 pub(super) struct TlsSession {
     connection: ClientConnection,
@@ -200,11 +203,23 @@ pub(super) struct TlsSession {
     verifier: Option<Arc<Verifier>>,
     /// How many messages of the handshake the server has sent.
     steps: u32,
+    /// How many records of data the client has sent.
+    records: u64,
 }
 
 impl TlsSession {
     pub(super) fn steps(&self) -> u32 {
         self.steps
+    }
+
+    /// Whether half of the records that the cipher may protect with one key are used. TLS 1.2
+    /// cannot renew a key, so rustls closes the connection after the last record.
+    pub(super) fn is_worn(&self) -> bool {
+        matches!(
+            self.connection.negotiated_cipher_suite(),
+            Some(SupportedCipherSuite::Tls12(suite))
+                if self.records >= suite.common.confidentiality_limit / 2
+        )
     }
 
     pub(super) fn is_handshaking(&self) -> bool {
@@ -257,6 +272,7 @@ impl TlsSession {
         bytes: &[u8],
     ) -> io::Result<usize> {
         let count = self.connection.writer().write(bytes)?;
+        self.records += count.div_ceil(RECORD_BYTES) as u64;
         self.push(socket)?;
         match count {
             0 => Err(io::ErrorKind::WouldBlock.into()),
@@ -329,4 +345,73 @@ impl TlsSession {
 
 fn failure(error: rustls::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixStream;
+
+    use rustls::crypto::ring::cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 as AES;
+    use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
+    use rustls::pki_types::PrivatePkcs8KeyDer;
+    use rustls::version::TLS12;
+    use rustls::{ServerConfig, ServerConnection, Tls12CipherSuite};
+
+    use super::*;
+
+    const LIMIT: u64 = 64;
+
+    /// Connects with TLS 1.2 and a cipher that allows only `LIMIT` records.
+    fn connect(near: &mut UnixStream, far: &mut UnixStream) -> (TlsSession, ServerConnection) {
+        let SupportedCipherSuite::Tls12(aes) = AES else { unreachable!() };
+        let common = CipherSuiteCommon { confidentiality_limit: LIMIT, ..aes.common };
+        let suite = Box::leak(Box::new(Tls12CipherSuite { common, ..*aes }));
+        let provider = Arc::new(CryptoProvider {
+            cipher_suites: vec![SupportedCipherSuite::Tls12(suite)],
+            ..CryptoProvider::clone(&crypto_provider())
+        });
+        let any = AcceptAnyCertificate(provider.signature_verification_algorithms);
+        let client =
+            ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS12]);
+        let client = client.unwrap().dangerous().with_custom_certificate_verifier(Arc::new(any));
+        let name = server_name("redis").unwrap();
+        let connection =
+            ClientConnection::new(Arc::new(client.with_no_client_auth()), name.clone()).unwrap();
+        let mut session = TlsSession { connection, name, verifier: None, steps: 0, records: 0 };
+
+        let identity = rcgen::generate_simple_self_signed(["redis".to_owned()]).unwrap();
+        let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
+        let server = ServerConfig::builder_with_provider(crypto_provider());
+        let server = server.with_protocol_versions(&[&TLS12]).unwrap().with_no_client_auth();
+        let server = server.with_single_cert(vec![identity.cert.der().clone()], key.into());
+        let mut server = ServerConnection::new(Arc::new(server.unwrap())).unwrap();
+        for _ in 0..10 {
+            session.shake_hands(near).unwrap();
+            let _ = server.complete_io(far);
+        }
+        assert!(!session.is_handshaking());
+        (session, server)
+    }
+
+    #[test]
+    fn a_session_of_tls_1_2_is_worn_halfway_to_its_end() {
+        for bytes in [vec![0; 1], vec![0; RECORD_BYTES + 1]] {
+            let (mut near, mut far) = UnixStream::pair().unwrap();
+            near.set_nonblocking(true).and(far.set_nonblocking(true)).unwrap();
+            let (mut session, mut server) = connect(&mut near, &mut far);
+            let mut is_worn = Vec::new();
+            let mut is_closed = false;
+            while !is_closed {
+                is_worn.push(session.is_worn());
+                let _ = session.send(&mut near, &bytes);
+                while !is_closed && server.read_tls(&mut far).is_ok() {
+                    is_closed = server.process_new_packets().unwrap().peer_has_closed();
+                    let _ = io::copy(&mut server.reader(), &mut io::sink());
+                }
+                assert!(is_worn.len() <= 2 * LIMIT as usize, "rustls does not close");
+            }
+            let fresh = is_worn.iter().filter(|is_worn| !**is_worn).count();
+            assert!(fresh.abs_diff(is_worn.len() / 2) <= 1, "{fresh} of {}", is_worn.len());
+        }
+    }
 }

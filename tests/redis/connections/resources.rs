@@ -38,12 +38,12 @@ fn one_thread_keeps_a_hundred_locks() {
         assert_eq!(threads("portalock-keep"), 1);
         assert!(threads("portalock-") <= 2, "too many threads");
         let each = server.connections_per_member();
-        assert_eq!(connections(&server).len(), 100 * each);
+        assert_eq!(connections(&server).len(), 9 * each);
         for lock in &locks {
             lock.release().unwrap();
         }
-        // The connections of eight members stay in the pool.
-        assert!(wait_until(soon(), || connections(&server).len() == 8 * each));
+        // The eight own connections and the shared one stay for the next locks.
+        assert!(wait_until(soon(), || connections(&server).len() == 9 * each));
         drop(locks);
         drop(client);
         assert!(wait_until(soon(), || connections(&server).is_empty()));

@@ -3,6 +3,8 @@
 mod bystanders;
 mod heirs;
 mod load;
+mod releases;
+mod replacements;
 mod writes;
 
 use std::sync::Mutex;
@@ -155,14 +157,14 @@ fn waiters_of_one_client_keep_their_places_in_a_long_line() {
     come_in_order_by(&locks, waiting, || round_trip(&sharing));
 }
 
-/// A ticket is a place in the line. An acquire that does not wait needs none.
+/// A ticket is a place in the line. A try needs none, nor do writers that would all have seats.
 #[test]
-fn only_a_waiter_in_a_client_draws_a_ticket() {
+fn only_waiters_in_a_crowd_draw_tickets() {
     let server = Server::start();
     let elsewhere = lone_lock(&server.url(), "ticket");
     elsewhere.acquire(Wait::For(soon())).unwrap();
     let client = sharing_client(&server.url());
-    let [first, second] = [(); 2].map(|()| lock(&client, "ticket"));
+    let [first, second, third, fourth] = [(); 4].map(|()| lock(&client, "ticket"));
     let tickets = || server.run::<Option<u64>>(&["GET", "ticket-lock-line"]);
     let order = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
@@ -171,10 +173,13 @@ fn only_a_waiter_in_a_client_draws_a_ticket() {
         assert_eq!(failure(second.try_acquire()).status(), Status::Locked);
         assert_eq!(tickets(), None);
         begin(scope, &server, &client, &second, Mode::Exclusive, &order, 1);
-        assert_eq!(tickets(), Some(1));
+        begin(scope, &server, &client, &third, Mode::Exclusive, &order, 2);
+        assert_eq!(tickets(), None);
+        begin(scope, &server, &client, &fourth, Mode::Exclusive, &order, 3);
+        assert_eq!(tickets(), Some(3));
         elsewhere.release().unwrap();
     });
-    assert_eq!(order.into_inner().unwrap(), [0, 1]);
+    assert_eq!(order.into_inner().unwrap(), [0, 1, 2, 3]);
 }
 
 #[test]
@@ -604,7 +609,8 @@ fn a_writer_behind_a_join_draws_a_ticket_only_if_that_join_finds_another_client(
     rival.acquire(Wait::For(LONG)).unwrap();
     sharing.event_descriptor().unwrap();
     proxy.hold();
-    let locks = ["free", "free", "taken", "taken"].map(|name| lock(&sharing, name));
+    let locks = [["free"; 5], ["taken"; 5]].concat();
+    let locks = Vec::from_iter(locks.into_iter().map(|name| lock(&sharing, name)));
     for lock in &locks {
         assert!(!lock.begin_acquire(None, Wait::For(LONG)).unwrap());
     }
@@ -613,4 +619,36 @@ fn a_writer_behind_a_join_draws_a_ticket_only_if_that_join_finds_another_client(
     assert!(wait_until(LONG, || locks[0].is_held() && !counters().is_empty()));
     round_trip(&sharing);
     assert_eq!(counters(), ["taken-lock-line"]);
+}
+
+#[test]
+fn a_try_behind_an_unanswered_join_does_not_say_that_the_lock_is_taken() {
+    let server = Server::start();
+    let proxy = Proxy::before(server.port());
+    let mut options = portalock::ClientOptions::new();
+    options.shared_connection(true).connect_timeout(ms(500)).unwrap();
+    let sharing = Client::new(&proxy.url(), options).unwrap();
+    sharing.event_descriptor().unwrap();
+    proxy.hold();
+    let [first, second] = [(); 2].map(|()| lock(&sharing, "free"));
+    assert!(!first.begin_acquire(None, Wait::For(LONG)).unwrap());
+    assert_eq!(failure(second.try_acquire()).status(), Status::Unresponsive);
+}
+
+/// A waiter for the lock `portalock` would take each subscriber of such a channel for a member.
+#[test]
+fn no_channel_is_named_like_a_shared_connection_and_no_lock_like_the_library() {
+    let server = Server::start();
+    let sharing = sharing_client(&server.url());
+    let holder = lock(&sharing, "jobs");
+    holder.acquire(Wait::For(LONG)).unwrap();
+    assert_eq!(server.members(&holder.client_name().unwrap()), 0);
+    for (prefix, name) in [("", "portalock"), ("porta", "lock")] {
+        let mut options = portalock::ClientOptions::new();
+        options.prefix(prefix).unwrap();
+        let client = Client::new(&server.url(), options).unwrap();
+        let error = client.lock(name, LockOptions::new()).unwrap_err();
+        assert_eq!(error.status(), Status::Invalid);
+        assert!(error.message().contains("reserved"), "{error}");
+    }
 }

@@ -1,9 +1,11 @@
 //! The network forgets unused connections. A slow server looks the same at first.
 
+use std::sync::mpsc::channel;
 use std::time::Instant;
 
 use portalock::{Client, ClientOptions, Lock, Wait};
 
+use crate::support::features::{Feature, has};
 use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
@@ -136,5 +138,36 @@ fn a_server_that_pauses_writes_keeps_its_connections() {
             lock.acquire(Wait::For(LONG)).unwrap();
         }
         assert!(proxy.connections() - before <= each);
+    }
+}
+
+#[test]
+fn an_acquire_gets_past_a_forgotten_connection_whose_login_met_a_stall() {
+    let server = Server::start();
+    let (sender, joined_on) = channel();
+    let proxy = Proxy::editing(server.port(), move |piece| {
+        if piece.is_request() && piece.has("\nSUBSCRIBE") && piece.has("\nwanted\r") {
+            _ = sender.send(piece.connection);
+        }
+    });
+    let mut options = ClientOptions::new();
+    options.idle_timeout(ms(0)).unwrap();
+    let client = Client::new(&proxy.url(), options).unwrap();
+    server.run::<()>(&["CLIENT", "PAUSE", "500"]);
+    let first = lock(&client, "first");
+    first.acquire(Wait::For(LONG)).unwrap();
+    first.release_wait(LONG).unwrap();
+    client.flush(LONG).unwrap();
+    proxy.cut_server_ends();
+    let forgotten = 0..proxy.connections();
+    // If the stall counted in full, the client would wait for a second on the forgotten connection.
+    lock(&client, "wanted").acquire(Wait::For(at_most(ms(900)))).unwrap();
+    // With RESP2, a lock needs two sockets, and its subscription may wait for a reply on the other
+    // one.
+    if has(Feature::Resp3) {
+        let mut joins = [(); 2].map(|()| joined_on.recv_timeout(LONG).expect("too few joins"));
+        joins.sort_unstable();
+        assert_eq!(joins.map(|at| forgotten.contains(&at)), [true, false], "{joins:?}");
+        assert_eq!(joined_on.try_recv().ok(), None, "a third join");
     }
 }

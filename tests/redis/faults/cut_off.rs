@@ -49,7 +49,7 @@ fn short_acquires_pass_a_dead_host_with_a_line_and_never_hold_beside_it() {
         // If a server counts wrongly, `members` cannot tell the lines of several locks apart.
         let server = Server::start();
         let network = Topology::of(&server).network();
-        let dead = client(&network.url);
+        let dead = crate::support::locks::roomy_client(&network.url);
         dead.event_descriptor().unwrap();
         let holder = Held::new(lock(&dead, name), Mode::Exclusive);
         let waiters = [(); 25].map(|()| lock(&dead, name));

@@ -75,7 +75,7 @@ fn twenty_processes_are_served_in_order() {
 #[test]
 fn twenty_threads_of_one_client_are_served_in_order() {
     let server = Server::start();
-    let client = crate::client(&server.url());
+    let client = crate::support::locks::roomy_client(&server.url());
     let holder = crate::lock(&client, "jobs");
     holder.acquire(wait(5_000)).unwrap();
     let turns = std::sync::Mutex::new(Vec::new());

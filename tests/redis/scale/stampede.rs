@@ -31,7 +31,7 @@ fn readers_behind_a_stalled_writer_do_not_all_ask_each_other() {
     let options = LockOptions::new().session_timeout(LONG).unwrap().clone();
     let writer = client(&proxy.url()).lock("cache", options).unwrap();
     writer.acquire(Wait::For(LONG)).unwrap();
-    let crowd = client(&server.url());
+    let crowd = crate::support::locks::roomy_client(&server.url());
     crowd.event_descriptor().unwrap();
     let readers: Vec<_> = (0..READERS).map(|_| lock(&crowd, "cache")).collect();
     let commands = monitor(&server);

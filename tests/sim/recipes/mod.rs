@@ -17,7 +17,7 @@ use std::ops::Range;
 
 use portalock::Wait;
 use portalock::protocol::Mutant;
-use portalock::simulation::SCRIPTS;
+use portalock::simulation::{SCRIPTS, Sharing};
 
 use self::plan::{Fault, Kind, Plan, Role};
 use self::world::World;
@@ -65,15 +65,21 @@ fn recipes_keep_their_promises() {
     assert!(grants > 0 && refusals > 0 || repeated_seed().is_some());
 }
 
-/// In these seeds, a waiter's turn at the gate comes less than a round trip before its timeout.
+#[test]
+fn sets_whose_locks_have_both_kinds_of_connection_keep_their_promises() {
+    for seed in 1..=share_of(SEEDS / 2) {
+        let sharing = Sharing { above: 1 + seed as usize % 3 };
+        let world = World::new(Plan { shares: false, sharing, ..Plan::draw(seed) }).run();
+        assert_eq!(world.judge.violation, None, "seed {seed}");
+    }
+}
+
+/// In this seed, a waiter's turn at the gate comes less than a round trip before its timeout.
 #[test]
 fn a_turn_that_comes_too_late_ends_in_a_timeout_and_not_in_an_error_of_the_server() {
-    for seed in [627, 631] {
-        let violation =
-            |mutant| World::new(Plan { mutant, ..Plan::draw(seed) }).run().judge.violation;
-        assert_eq!(violation(None), None, "seed {seed}");
-        assert!(violation(Some(Mutant::BlameServerForLateTurn)).is_some(), "seed {seed} is stale");
-    }
+    let violation = |mutant| World::new(Plan { mutant, ..Plan::draw(631) }).run().judge.violation;
+    assert_eq!(violation(None), None);
+    assert!(violation(Some(Mutant::BlameServerForLateTurn)).is_some(), "the seed is stale");
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use portalock::ClientOptions;
 use portalock::protocol::{Mode, Mutant, Names};
+use portalock::simulation::Sharing;
 use portalock::simulation::{self, Refusals, plan_places, plan_semaphore, plan_set};
 use portalock::{LockOptions, Wait};
 
@@ -97,8 +99,9 @@ pub struct Plan {
     pub is_resp2: bool,
     /// Whether the server is the node of a cluster that has all slots.
     pub is_cluster: bool,
-    /// Without it, each lock of a set has a connection of its own.
+    /// Without it, `sharing` chooses the connection for each lock of a set.
     pub shares: bool,
+    pub sharing: Sharing,
     /// Whether the server refuses the connections of scouts, as at its `maxclients`.
     pub is_full: bool,
     pub mutant: Option<Mutant>,
@@ -122,6 +125,7 @@ impl Plan {
             is_resp2: false,
             is_cluster: false,
             shares: true,
+            sharing: Sharing::of(&ClientOptions::new()),
             is_full: false,
             mutant: None,
             engine: Engine::Rust,

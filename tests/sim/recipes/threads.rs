@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use portalock::protocol::Mode;
 use portalock::simulation::{
-    Action, Blueprint, CompositeMachine, ConnectionId, HeldParts, HoldId, HoldStatus, Inquiry, Job,
-    Machine, Outcome, Parts, Release, ScoutReason, ScoutTarget, Settings, WaitStatus,
-    cancelled_error, mode_of, pause_error,
+    Action, Blueprint, CompositeMachine, ConnectionId, ConnectionKind, HeldParts, HoldId,
+    HoldStatus, Inquiry, Job, Machine, Outcome, Parts, Release, ScoutReason, ScoutTarget, Settings,
+    WaitStatus, cancelled_error, mode_of, pause_error,
 };
 use portalock::{Error, Loss, Result, Wait};
 
@@ -26,6 +26,7 @@ pub struct Part {
     pub status: HoldStatus,
     pub was_met: bool,
     pub has_joined: bool,
+    pub connection: ConnectionKind,
     mode: Mode,
     acquire: Option<Job>,
 }
@@ -34,7 +35,17 @@ impl Part {
     fn new(thread: usize, settings: Settings, mode: Mode) -> Self {
         let machine = Machine::new(settings);
         let status = HoldStatus::default();
-        Self { thread, machine, status, was_met: false, has_joined: false, mode, acquire: None }
+        let connection = ConnectionKind::Shared;
+        Self {
+            thread,
+            machine,
+            status,
+            was_met: false,
+            has_joined: false,
+            connection,
+            mode,
+            acquire: None,
+        }
     }
 }
 
@@ -110,6 +121,7 @@ impl World {
         self.change(part, |machine, now| {
             machine.acquire(hold, mode, wait, arrival, random, now.instant)
         })?;
+        self.parts[part].connection = self.choose_connection(part);
         Ok(Job::Acquire(hold))
     }
 

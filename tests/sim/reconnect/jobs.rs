@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use portalock::protocol::{HolderId, Mode, Mutant, Names};
 use portalock::simulation::{
-    Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, Orphan, OwnTime, PeriodRemoval,
-    Release, RequestEvent, Settings, Storage,
+    Action, AttemptId, ConnectionKind, HoldId, HoldStatus, Job, Machine, Notice, Orphan, OwnTime,
+    PeriodRemoval, Release, RequestEvent, Settings, Storage,
 };
 use portalock::{LockOptions, Status, Wait};
 
@@ -15,7 +15,7 @@ use super::programs::{LOCK, PAUSE, THREADS};
 use super::scenes::Scene;
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
-use crate::driver::{Driver, Progress};
+use crate::driver::{Driver, NO_SHARING, Progress, choose_connection};
 
 pub struct Thread {
     pub machine: Machine<usize>,
@@ -25,6 +25,7 @@ pub struct Thread {
     /// Its latest attempt, and the mode of that.
     pub attempt: AttemptId,
     mode: Mode,
+    pub connection: ConnectionKind,
     /// The id of its latest reservation.
     entry: Option<HolderId>,
     /// When it got the lock, or came back to it.
@@ -85,6 +86,7 @@ impl Thread {
             doing: Doing::Idle { until },
             attempt: AttemptId::default(),
             mode: Mode::Exclusive,
+            connection: ConnectionKind::Own,
             entry: None,
             held_since: 0,
             granted_by: 0,
@@ -185,7 +187,12 @@ impl World {
             machine.acquire(HoldId(hold), mode, wait, arrival, random, now.instant)
         })
         .expect("the lock object is not in use");
+        let host = actor / THREADS;
+        let sharing = if self.plan.hosts[host].shares { self.plan.sharing } else { NO_SHARING };
+        let machines = self.processes[host].threads.iter().map(|thread| &thread.machine);
+        let connection = choose_connection(sharing, machines);
         let thread = self.thread(actor);
+        thread.connection = connection;
         thread.attempt = AttemptId { hold, ..AttemptId::default() };
         thread.mode = mode;
         let closes_in =
@@ -328,6 +335,7 @@ impl World {
                     | Mutant::RefuseUnanswered
                     | Mutant::AnnounceEndedReturn
                     | Mutant::HeirForgetsPause
+                    | Mutant::InheritBeforeVerdict
                     | Mutant::InheritWithoutOverload
             )
         );

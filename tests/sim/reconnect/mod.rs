@@ -25,6 +25,7 @@ use std::time::{Duration, Instant};
 
 use portalock::protocol::Mutant;
 use portalock::simulation::SCRIPTS;
+use portalock::simulation::Sharing;
 
 use self::judge::Judge;
 use self::plan::{Fault, Plan, Slip};
@@ -96,6 +97,15 @@ fn a_period_outlasts_the_loss_at_an_unanswered_release() {
     assert!(losses > jobs / 4, "{losses} losses, {jobs} jobs");
 }
 
+#[test]
+fn processes_with_both_kinds_of_connection_keep_the_promises_of_reservations_and_periods() {
+    let draw: Draw = |seed, faults, slip| Plan {
+        sharing: Sharing { above: 1 },
+        ..Plan::varied(seed, faults, slip)
+    };
+    must_hold(draw, 1, |seed| seed <= share_of(SEEDS / 2));
+}
+
 /// These worlds have too few requests for an overload, so they would seldom have heirs.
 fn with_heirs(seed: u64, faults: Option<&[Fault]>, slip: Option<Slip>) -> Plan {
     Plan::varied(seed, faults, slip.or(Some(Slip::Client(Mutant::InheritWithoutOverload))))
@@ -115,12 +125,33 @@ fn chosen_seed_holds(draw: Draw, seed: u64, faults: &[Fault], mutant: Mutant, ha
     assert!(is_shown, "seed {seed} is stale: choose one that shows {mutant:?}");
 }
 
+/// Heirs are rare unless each process has several threads on a shared connection.
+fn with_many_heirs(seed: u64, faults: Option<&[Fault]>, slip: Option<Slip>) -> Plan {
+    let mut plan = with_heirs(seed, faults, slip);
+    for host in &mut plan.hosts {
+        (host.shares, host.threads) = (true, 4);
+    }
+    plan
+}
+
 /// In this seed an heir takes over a membership during a new master's pause, and a try then queues
 /// behind the heir.
 #[test]
 fn a_try_behind_an_heir_hears_of_the_pause() {
+    chosen_seed_holds(
+        with_many_heirs,
+        164,
+        &[Fault::Restart],
+        Mutant::HeirForgetsPause,
+        "is refused",
+    );
+}
+
+/// In this seed a request gives up before the server has told it of a pause.
+#[test]
+fn no_heir_takes_over_before_a_pause_is_known() {
     let faults = [Fault::Restart, Fault::Crash];
-    chosen_seed_holds(with_heirs, 1_280, &faults, Mutant::HeirForgetsPause, "is refused");
+    chosen_seed_holds(with_heirs, 2_844, &faults, Mutant::InheritBeforeVerdict, "is refused");
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! What one run simulates. All of it comes from the seed.
 
 use portalock::protocol::{HoldTimeouts, Mutant};
-use portalock::simulation::Topology;
-use portalock::simulation::VOUCHES_FOR;
+use portalock::simulation::{Sharing, Topology, VOUCHES_FOR};
 
 use super::scenes::{SCENES, Scene};
 use crate::agenda::{MS, Moment, SECOND, span};
@@ -111,6 +110,8 @@ pub struct Plan {
     pub hold_limit: Moment,
     /// Whether the check before the release of a hold with a period often gets no answer in time.
     pub has_unanswered_releases: bool,
+    /// The rule of the processes that share.
+    pub sharing: Sharing,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -242,6 +243,7 @@ impl Plan {
             is_varied: false,
             hold_limit: 0,
             has_unanswered_releases: false,
+            sharing: Sharing::ALWAYS,
         };
         if plan.faults.contains(&FalselyFixed) {
             plan.is_fixed = true;

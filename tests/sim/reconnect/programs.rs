@@ -7,8 +7,8 @@ use std::time::Duration;
 use portalock::protocol::hold::EntryTerm;
 use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, AttemptId, HoldKind, Input, Join, Machine, MasterCheck, Notice, Now, Orphan,
-    RequestEvent, ReservationTimes, SCRIPTS, SentinelVotes, Session, Topology, Usage,
+    Arrival, AttemptId, ConnectionKind, HoldKind, Input, Join, Machine, MasterCheck, Notice, Now,
+    Orphan, RequestEvent, ReservationTimes, SCRIPTS, SentinelVotes, Session, Topology, Usage,
 };
 
 use super::jobs::{Doing, Thread};
@@ -56,6 +56,7 @@ struct Line {
     session: Session<Plug>,
     conns: Range<usize>,
     usage: Usage,
+    shares: bool,
     master: usize,
 }
 
@@ -160,9 +161,9 @@ impl World {
         self.remove_orphans(host);
         self.check_master(host);
         self.ask_beliefs(host);
-        let Process { lines, setting, .. } = &mut self.processes[host];
+        let lines = &mut self.processes[host].lines;
         for line in lines.iter_mut() {
-            if !setting.shares && line.session.is_idle() {
+            if !line.shares && line.session.is_idle() {
                 line.session.close();
             }
         }
@@ -332,7 +333,7 @@ impl World {
     }
 
     pub fn new_session(&mut self, host: usize, usage: Usage) -> &mut Session<Plug> {
-        let at = self.open(host, usage);
+        let at = self.open(host, usage, self.plan.hosts[host].shares);
         &mut self.processes[host].lines[at].session
     }
 
@@ -343,7 +344,7 @@ impl World {
         session.entry_of(&Names::new(LOCK).unwrap(), attempt)
     }
 
-    fn open(&mut self, host: usize, usage: Usage) -> usize {
+    fn open(&mut self, host: usize, usage: Usage, shares: bool) -> usize {
         let (master, clock) = (self.processes[host].master, self.processes[host].clock);
         let first = self.network.next_id();
         let plugs = (self.dial(host, master), self.plan.is_resp2.then(|| self.dial(host, master)));
@@ -370,13 +371,13 @@ impl World {
         .with_master_check(master_check.clone());
         session.count_votes(votes, &address, now);
         session.note_uptime(now, clock.at(self.now).uptime);
-        if self.plan.hosts[host].shares {
+        if shares {
             let kind = HoldKind { timeouts: self.plan.hosts[host].timeouts(), usage };
             let id = kind.announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), now);
         }
         let lines = &mut self.processes[host].lines;
-        lines.push(Line { number: first, session, conns, usage, master });
+        lines.push(Line { number: first, session, conns, usage, shares, master });
         lines.len() - 1
     }
 }
@@ -396,13 +397,14 @@ impl Driver for World {
 
     fn join(&mut self, actor: usize, join: &Join) -> Input {
         let (host, HoldKind { timeouts, usage }) = (actor / THREADS, join.kind);
-        let shares = self.plan.hosts[host].shares;
-        let is_usable = |line: &Line| shares && line.usage == usage && line.session.is_open();
+        let shares = self.thread(actor).connection == ConnectionKind::Shared;
+        let is_usable =
+            |line: &Line| shares && line.shares && line.usage == usage && line.session.is_open();
         let open = self.processes[host].lines.iter().position(is_usable);
         if open.is_none() && join.connect_within.is_none() {
             return Input::NoConnection;
         }
-        let at = open.unwrap_or_else(|| self.open(host, usage));
+        let at = open.unwrap_or_else(|| self.open(host, usage, shares));
         let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
         let needed = reservation_life(timeouts, span(overlap));
         let life = match self.plan.hosts[host].max_pause {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use portalock::protocol::{HolderId, Mode, Names, Uptime};
+use portalock::protocol::{HolderId, Mode, Names};
 use portalock::simulation::{BusyLocks, RequestEvent, Topology, Usage, VOUCHES_FOR};
 
 use super::jobs::Doing;
 use super::plan::{END, Plan, Setting, Slip, TIMEOUT, Weather};
 use super::programs::{LOCK, THREADS};
 use super::world::World;
-use crate::agenda::{MS, Moment, SECOND, span};
+use crate::agenda::{MS, Moment, SECOND};
 use crate::driver::Driver;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -208,9 +208,10 @@ impl World {
 
     /// Tells a lock object that its client has met a line a moment ago.
     fn expect_line(&mut self, actor: usize) {
-        let (busy, now) = (BusyLocks::default(), Uptime::after_boot(span(self.now)));
+        let now = self.time(actor).instant;
+        let busy = BusyLocks::new(now);
         busy.note(LOCK, &RequestEvent::MetLine(true), || now);
-        self.machine(actor).expect(busy.contention(LOCK, || now));
+        self.machine(actor).expect(busy.contention(LOCK, now));
     }
 
     fn ask_at_gate(&mut self) {

@@ -6,12 +6,14 @@ mod deployment;
 mod workers;
 mod world;
 
+use portalock::simulation::Sharing;
 use portalock::simulation::Topology::{self, Cluster, Sentinels, Single};
 
 use self::deployment::Health::{Refusing, Silent, Unresolved, Up};
 use self::deployment::{DNS_TIMEOUT, DOWN_AFTER, MASTERS, PATIENCE, SENTINELS, SERVERS};
 use self::world::{TICK, World};
 use crate::agenda::{MS, Moment, SECOND};
+use crate::driver::NO_SHARING;
 use crate::effort::share_of;
 use crate::runs::setting;
 
@@ -24,6 +26,9 @@ fn check(topology: Topology, scenario: impl Fn(&mut World)) {
     for seed in 1..=setting("PORTALOCK_SIM_ROUTES").unwrap_or(share_of(SEEDS)) {
         println!("{topology:?}, seed {seed}");
         let mut world = World::new(topology, seed, None);
+        if seed.is_multiple_of(3) {
+            world.sharing = Sharing::ALWAYS;
+        }
         scenario(&mut world);
         world.close();
         assert!(world.reaches(3 * DNS_TIMEOUT, |world| world.workers.is_idle()), "work goes on");
@@ -89,6 +94,7 @@ fn a_stalled_master_delays_no_acquire_on_an_open_connection_to_another() {
 fn a_stalled_master_delays_a_new_connection_to_another_by_100_ms_at_most() {
     check(Cluster, |world| {
         world.keeps_connections = false;
+        world.sharing = NO_SHARING;
         let usual = time_acquire(world, 1);
         let longest = stall_master(world);
         assert!(longest <= usual + 100 * MS, "{longest} µs instead of {usual}");
@@ -227,6 +233,7 @@ fn dns_outage(world: &mut World) {
     hold(world);
     world.deployment.dns = world.dice.pick(&[Refusing, Silent]);
     assert!(!world.reaches(3 * DOWN_AFTER, is_lost), "a confirmed hold is lost");
+    world.sharing = NO_SHARING;
     assert_eq!(world.acquire(1, SECOND), None, "a new connection needs DNS");
     world.deployment.dns = Up;
     assert_eq!(world.acquire(1, SECOND), Some(0));

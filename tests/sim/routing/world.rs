@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portalock::protocol::{Mode, Mutant, MutantSwitch, Names};
+use portalock::protocol::{Mode, Mutant, MutantSwitch, Names, SharedConnectionId};
 use portalock::simulation::{
-    Address, Arrival, HoldId, Input, Job, Join, LastUse, Machine, Need, Notice, Now, Release,
-    Router, SentinelRoutes, Session, Settings, Topology,
+    Address, Arrival, ConnectionKind, HoldId, Input, Job, Join, Machine, Need, Notice, Now,
+    Release, Router, SentinelRoutes, Session, Settings, Sharing, Topology,
 };
-use portalock::{LockOptions, Wait};
+use portalock::{ClientOptions, LockOptions, Wait};
 
 use super::deployment::{Deployment, Health, MASTERS, SENTINELS, SERVERS, location, server_at};
 use super::workers::{News, Workers};
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
 use crate::dice::Dice;
-use crate::driver::{Driver, Progress, is_due, passing_error};
+use crate::driver::{Driver, Progress, choose_connection, is_due, passing_error};
 use crate::network::{Network, UP};
 use crate::node::Node;
 use crate::socket::Plug;
@@ -27,8 +27,8 @@ const CONNECT_TIMEOUT: Moment = 10 * SECOND;
 struct Connection {
     address: Address,
     session: Session<Plug>,
-    /// The lock that has used it last.
-    lock: usize,
+    kind: ConnectionKind,
+    /// Whether the next lock of that kind may use it.
     is_pooled: bool,
 }
 
@@ -36,6 +36,9 @@ struct Connection {
 pub struct Lock {
     machine: Machine<usize>,
     pub job: Option<Job>,
+    /// The number of its latest acquire, and the kind of connection for that.
+    hold: u64,
+    connection: ConnectionKind,
     /// The router's latest answer.
     route: Option<Address>,
     server: usize,
@@ -50,6 +53,7 @@ pub struct World {
     pub workers: Workers,
     pub locks: Vec<Lock>,
     pub keeps_connections: bool,
+    pub sharing: Sharing,
     /// The servers that the router has named to callers without a lock. `None` stands for an error.
     pub routes: Vec<Option<usize>>,
     /// How many connections were opened to a node of the cluster that the router's map lacked.
@@ -88,6 +92,8 @@ impl World {
             Lock {
                 machine: Machine::new(settings),
                 job: None,
+                hold: 0,
+                connection: ConnectionKind::Own,
                 route: None,
                 server: 0,
                 held_at: None,
@@ -100,6 +106,7 @@ impl World {
             workers: Workers::new(router, clock),
             locks: (0..MASTERS).map(lock).collect(),
             keeps_connections: true,
+            sharing: Sharing::of(&ClientOptions::new()),
             routes: Vec::new(),
             unmapped_connections: 0,
             is_cluster: topology == Topology::Cluster,
@@ -120,7 +127,9 @@ impl World {
             machine.acquire(hold, Mode::Exclusive, wait, arrival, random, now.instant)
         })
         .expect("the lock object is not in use");
-        self.locks[lock].job = Some(Job::Acquire(hold));
+        let connection = choose_connection(self.sharing, self.locks.iter().map(|it| &it.machine));
+        let lock = &mut self.locks[lock];
+        (lock.job, lock.hold, lock.connection) = (Some(Job::Acquire(hold)), hold.0, connection);
     }
 
     /// Returns the server that has granted the lock.
@@ -254,20 +263,21 @@ impl World {
         }
         self.hear(id);
         // A failed acquire still needs the address.
-        if self.network[id].is_closed() && self.locks[self.connections[&id].lock].job.is_none() {
+        if self.network[id].is_closed() && self.locks.iter().all(|lock| lock.job.is_none()) {
             self.connections.remove(&id);
         }
     }
 
     fn hear(&mut self, id: usize) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        let lock = connection.lock;
         for (attempt, event) in connection.session.take_events() {
-            let _ = self.change(lock, |machine, now| machine.notify(attempt, event, now));
+            if let Some(lock) = self.locks.iter().position(|lock| lock.hold == attempt.hold) {
+                let _ = self.change(lock, |machine, now| machine.notify(attempt, event, now));
+            }
         }
     }
 
-    fn connect(&mut self, lock: usize) -> usize {
+    fn connect(&mut self, lock: usize, join: &Join) -> usize {
         let address = self.locks[lock].route.clone().expect("the router has answered");
         if self.is_cluster && self.workers.router.anchors(&address).is_empty() {
             self.unmapped_connections += 1;
@@ -278,7 +288,12 @@ impl World {
         let mut session =
             Session::new(plugs, "redis://server", Arc::default(), timeout, now.instant).unwrap();
         session.note_uptime(now.instant, now.uptime);
-        self.connections.insert(id, Connection { address, session, lock, is_pooled: false });
+        let kind = self.locks[lock].connection;
+        if kind == ConnectionKind::Shared {
+            let shared_id = join.kind.announce_in(7 << 76 | u128::from(self.dice.word()));
+            session = session.shared(SharedConnectionId(shared_id), now.instant);
+        }
+        self.connections.insert(id, Connection { address, session, kind, is_pooled: false });
         if let Some(sentinels) = self.workers.router.sentinels() {
             sentinels.watch(now.instant);
         }
@@ -324,7 +339,8 @@ impl Driver for World {
         let pooled = self.connections.iter().find_map(|(id, connection)| {
             let leads_there =
                 router.leads_to(Some(lock as u16), &connection.address, now) == Some(true);
-            (connection.is_pooled && connection.session.is_open() && leads_there).then_some(*id)
+            let is_free = connection.is_pooled && connection.kind == self.locks[lock].connection;
+            (is_free && connection.session.is_open() && leads_there).then_some(*id)
         });
         if pooled.is_none() && join.connect_within.is_none() {
             return Input::NoConnection;
@@ -340,16 +356,15 @@ impl Driver for World {
             self.workers.router.doubt(Some(lock as u16), Some(address), now);
             return Input::NotJoined(passing_error());
         }
-        let id = pooled.unwrap_or_else(|| self.connect(lock));
+        let id = pooled.unwrap_or_else(|| self.connect(lock, join));
         let connection = self.connections.get_mut(&id).unwrap();
-        connection.lock = lock;
-        connection.is_pooled = false;
         let Lock { machine, server, .. } = &mut self.locks[lock];
         *server = server_at(&connection.address);
         machine.joins_on(join, id);
         let no_entry = |_, _| unreachable!("no lock has the option reconnect");
         let arrival = Arrival::of(span(self.now));
         let added = connection.session.add(join, machine.settings(), no_entry, arrival, now);
+        connection.is_pooled = added.is_ok() && connection.kind == ConnectionKind::Shared;
         self.hear(id);
         added.map_or_else(Input::NotJoined, |_| Input::Joined { is_new: pooled.is_none() })
     }
@@ -365,8 +380,8 @@ impl Driver for World {
         answer
     }
 
-    fn give_back(&mut self, _: usize, id: usize, _: LastUse) {
-        match self.connections.get_mut(&id) {
+    fn give_back(&mut self, _: usize, id: usize) {
+        match self.connections.get_mut(&id).filter(|it| it.kind == ConnectionKind::Own) {
             Some(connection) if self.keeps_connections => connection.is_pooled = true,
             Some(connection) => connection.session.close(),
             None => {}

@@ -19,9 +19,10 @@ module Portalock
     # @param connect_timeout [Numeric, nil] the limit for one attempt to connect with the login, and for each
     #   answer of the server, in seconds. The default is 5
     # @param pool_size [Integer, nil] how many unused connections to keep open for later acquires: 0 to 1024.
-    #   The default is 8, and a busy client then keeps further ones for up to 250 ms
+    #   The default is 8. A greater value also lets that many locks at a time have their own connections
     # @param shared_connection [Boolean, nil] put all locks of the client on one connection, in a cluster on
-    #   one to each master. If that connection is lost, all its locks are lost. The default is false
+    #   one to each master. If that connection is lost, all its locks are lost. The default is false, and only
+    #   the locks beyond 8, or beyond pool_size, then share a connection
     # @param keepalive [Numeric, nil] how long the other end of a TCP connection may be silent before the
     #   operating system ends the connection, in seconds: 4 to 43200, or 0 for the default of the system. By
     #   default it is twice the sum of the session timeout and the grace
@@ -59,7 +60,8 @@ module Portalock
     # its default.
     #
     # @param name [String, Symbol] the name of the lock, which is also the name of its channel: 1 to 1024
-    #   bytes of UTF-8. A binary or US-ASCII string counts as UTF-8, and other encodings are converted
+    #   bytes of UTF-8. A binary or US-ASCII string counts as UTF-8, and other encodings are converted.
+    #   docs/options.md lists the reserved names, such as "portalock"
     # @param shared [Boolean] the mode of acquires that do not name one: true to share the lock with other
     #   readers. The default is false
     # @param timeout [Numeric, nil, :default] how long acquires without a timeout wait: 0 for one attempt, nil
@@ -70,8 +72,8 @@ module Portalock
     #   overloaded lock then serves many more requests, but an acquire can miss a grant at the very end of its time
     # @param fencing [Boolean] give every exclusive grant a fencing token: {Hold#fencing_token}
     # @param hold_at_least [Numeric] how long after its grant the lock stays taken, even if it is released or
-    #   closed earlier. The release does not wait. The server keeps this time, also beyond the end of the process.
-    #   The default is 0
+    #   closed earlier. The release does not wait for this time. The server keeps it, also beyond the end of the
+    #   process. The default is 0
     # @param linger [Boolean] whether a lock that is released within that time stays subscribed until its end. That
     #   keeps out portalocker and portalock 0.1, which know no periods. The default is true
     # @param hold_at_most [Numeric] how long after its grant a hold ends: up to a year, or 0 for no limit, which is the

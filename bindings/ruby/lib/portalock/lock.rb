@@ -133,7 +133,8 @@ module Portalock
     #
     # Normally this does not wait. It waits for the confirmation of the server if the last one is older than half of
     # the unavailable timeout, or of the session timeout. It waits for the longest of these two timeouts and 1 s.
-    # Without a confirmation by then, the lock counts as lost.
+    # Without a confirmation by then, the lock counts as lost. On a shared connection, it can also wait up to 2 s until
+    # the server has removed a reservation or stored a hold period.
     # Other threads run meanwhile, and other fibers too if there is a scheduler.
     #
     # @param confirm [Numeric, nil] always wait for the confirmation of the server, for this time in seconds
@@ -156,7 +157,8 @@ module Portalock
     end
 
     # Releases a lock whose job has not started, and gives its period of +hold_at_least+ back. It does that also after
-    # a loss, and only then waits, up to 2 s. The period of a reader stays: it may be another reader's too.
+    # a loss. It waits only then, or on a shared connection, and for up to 2 s. The period of a reader stays: it may be
+    # another reader's too.
     #
     # @return [self]
     # @raise [Lost, NotHeld, Invalid] as {#release} does

@@ -20,7 +20,8 @@ pub(super) enum Trigger {
 /// The priority of the commands for an output. A batch has the highest of its outputs.
 pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
     match (output, trigger) {
-        (Output::Pong { .. } | Output::Verify { .. }, _) => Priority::Vital,
+        // The list on which a reap rests would grow old while the reap waited in the send queue.
+        (Output::Pong { .. } | Output::Verify { .. } | Output::Reap(_), _) => Priority::Vital,
         (_, Trigger::Start) => Priority::Join,
         (
             Output::ListMembers
@@ -30,18 +31,18 @@ pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
             _,
         ) => Priority::Urgent,
         // A reap scan repeats its notes and its search for members anyway, so these can wait. If
-        // they were urgent, they would delay the `CLIENT LIST` of other scans on this connection,
-        // until its reply is too old to reap by.
+        // they were urgent, they would delay the `CLIENT LIST` of other scans on this connection.
         (Output::Note { .. } | Output::FindMembers, _) | (_, Trigger::Timer) => Priority::Poll,
         _ => Priority::Urgent,
     }
 }
 
 /// Like [`of_output`], for a scout. Thousands of scouts must not delay the join of a request. But a
-/// list that waited among their other commands would be too old to reap by.
+/// scan has to end, however many of their other commands wait.
 pub(super) fn of_scout(output: &Output) -> Priority {
     match output {
-        Output::ListMembers | Output::Reap(_) => Priority::Urgent,
+        Output::Reap(_) => Priority::Vital,
+        Output::ListMembers => Priority::Urgent,
         _ => Priority::Poll,
     }
 }

@@ -11,7 +11,7 @@ use crate::redis::resp::{Commands, Owner};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Priority {
     /// Commands that keep a hold alive: pongs, health checks, renewals and removals of notes. They
-    /// never wait in the send queue.
+    /// never wait in the send queue, and neither does a reap.
     Vital,
     /// Commands that finish what has begun: leaves, and the steps towards a grant or a reap.
     Urgent,
@@ -35,8 +35,7 @@ pub(crate) enum Lane {
     /// The commands of the connection itself, and all commands of a connection that is not shared.
     Connection,
     Lock(ByChannel),
-    /// The scouts of a lock. Behind a flood of its members' commands, their lists would be too old
-    /// to reap by.
+    /// The scouts of a lock. They must not wait behind a flood of its members' commands.
     Scouts(ByChannel),
     /// One command that counts the members for many waiters. Each such command has a different
     /// number, so that it need not stay in order with any other.

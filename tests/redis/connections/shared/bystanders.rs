@@ -6,6 +6,7 @@ use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
 use super::load::{expect_all, start_all};
 use crate::servers::recovery::keep_busy;
+use crate::support::locks::watch;
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::settle;
 use crate::support::{Server, wait_until};
@@ -154,4 +155,62 @@ fn a_suspended_caller_stops_no_other_connection() {
     expect_all(&second, 1, Status::Timeout);
     leader.release_wait(LONG).unwrap();
     expect_all(&first, 1, Status::Ok);
+}
+
+#[test]
+fn a_holder_is_told_of_its_loss_while_a_suspended_caller_blocks_its_connection() {
+    logged::begin();
+    let server = Server::start();
+    let sharing = sharing_client(&server.url());
+    let ledger = held(lock(&sharing, "ledger"));
+    let (losses, (sender, resumed)) = (watch(&ledger), channel());
+    logged::run_in_this_thread_at("acquired", move || {
+        sender.send(losses.recv_timeout(LONG).is_ok()).unwrap();
+    });
+    let mut was_told = None;
+    assert!(wait_until(LONG * 2, || {
+        let _ = lock(&sharing, "order").acquire(Wait::For(LONG));
+        was_told = resumed.try_recv().ok();
+        was_told.is_some()
+    }));
+    assert_eq!(was_told, Some(true));
+}
+
+#[test]
+fn a_lost_reservation_does_not_keep_the_other_locks_taken_after_their_release() {
+    let server = Server::start();
+    settle(&server);
+    let mut options = LockOptions::new();
+    options.reconnect(true).session_timeout(LONG * 2).unwrap().grace(ms(200)).unwrap();
+    options.health_check_interval(ms(200)).unwrap();
+    let locks = many(&sharing_client(&server.url()), 2, &options);
+    hold_all(&locks);
+    let connection = locks[1].client_name();
+    server.run::<()>(&["DEL", "shard-0-lock-hold"]);
+    assert!(wait_until(LONG, || !locks[0].is_held() && locks[1].client_name() != connection));
+    locks[1].release_wait(LONG).unwrap();
+    assert!(wait_until(LONG, || server.members("shard-1") == 0));
+}
+
+#[test]
+fn a_reader_with_a_reservation_verifies_only_its_own_hold() {
+    const READERS: u64 = 20;
+    let server = Server::start();
+    settle(&server);
+    let sharing = sharing_client(&server.url());
+    let mut options = LockOptions::new();
+    options.reconnect(true).session_timeout(LONG * 20).unwrap();
+    let readers =
+        Vec::from_iter((0..READERS).map(|_| sharing.lock("cache", options.clone()).unwrap()));
+    expect_all(&start_all(&readers, Mode::Shared, Wait::Forever), readers.len(), Status::Ok);
+    let scripts = || -> u64 {
+        let counts = server.command_counts();
+        ["eval", "evalsha"].iter().filter_map(|name| counts.get(*name)).sum()
+    };
+    let before = scripts();
+    for reader in &readers {
+        reader.verify(LONG).unwrap();
+    }
+    let verifications = scripts() - before;
+    assert!((READERS..3 * READERS).contains(&verifications), "{verifications}");
 }
