@@ -86,7 +86,10 @@ class RedisServer
 
   # Ends the connections of all members of a lock, and returns their number.
   def cut(name)
-    lines = run("CLIENT", "LIST").lines.grep(/ name=#{Regexp.escape(name)}-lock-/)
+    lines = run("CLIENT", "LIST").lines.select do |line|
+      shared = line[/ name=portalock-(\h{32}) /, 1]
+      shared ? run("PUBSUB", "NUMSUB", "#{name}-#{shared}").last.positive? : line.include?(" name=#{name}-lock-")
+    end
     lines.each { |line| run("CLIENT", "KILL", "ID", line[/\bid=(\d+)/, 1]) }
     lines.size
   end

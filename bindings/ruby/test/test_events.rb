@@ -93,8 +93,7 @@ class EventsTest < PortalockTest
     told = Queue.new
     locks.each { |lock| lock.on_lost { told << lock } }
     locks.map { |lock| Thread.new { lock.acquire } }.each(&:join)
-    lines = server.run("CLIENT", "LIST").lines.grep(/ name=#{lock_name}-\d+-lock-/)
-    lines.each { |line| server.run("CLIENT", "KILL", "ID", line[/\bid=(\d+)/, 1]) }
+    server.run("CLIENT", "KILL", "TYPE", "pubsub")
     assert_equal locks.size, Array.new(locks.size) { told.pop }.uniq.size
   end
 

@@ -362,7 +362,7 @@ mod tests {
     const LIMIT: u64 = 64;
 
     /// Connects with TLS 1.2 and a cipher that allows only `LIMIT` records.
-    fn connect(near: &mut UnixStream, far: &mut UnixStream) -> (TlsSession, ServerConnection) {
+    fn connect(near: &mut UnixStream, far: &mut UnixStream) -> TlsSession {
         let SupportedCipherSuite::Tls12(aes) = AES else { unreachable!() };
         let common = CipherSuiteCommon { confidentiality_limit: LIMIT, ..aes.common };
         let suite = Box::leak(Box::new(Tls12CipherSuite { common, ..*aes }));
@@ -390,7 +390,7 @@ mod tests {
             let _ = server.complete_io(far);
         }
         assert!(!session.is_handshaking());
-        (session, server)
+        session
     }
 
     #[test]
@@ -398,17 +398,13 @@ mod tests {
         for bytes in [vec![0; 1], vec![0; RECORD_BYTES + 1]] {
             let (mut near, mut far) = UnixStream::pair().unwrap();
             near.set_nonblocking(true).and(far.set_nonblocking(true)).unwrap();
-            let (mut session, mut server) = connect(&mut near, &mut far);
-            let mut is_worn = Vec::new();
-            let mut is_closed = false;
-            while !is_closed {
+            let mut session = connect(&mut near, &mut far);
+            let mut is_worn = vec![session.is_worn()];
+            while session.send(&mut near, &bytes).is_ok() {
                 is_worn.push(session.is_worn());
-                let _ = session.send(&mut near, &bytes);
-                while !is_closed && server.read_tls(&mut far).is_ok() {
-                    is_closed = server.process_new_packets().unwrap().peer_has_closed();
-                    let _ = io::copy(&mut server.reader(), &mut io::sink());
-                }
-                assert!(is_worn.len() <= 2 * LIMIT as usize, "rustls does not close");
+                assert!(is_worn.len() <= LIMIT as usize, "rustls does not close");
+                // The socket's buffer does not take all records.
+                let _ = io::copy(&mut far, &mut io::sink());
             }
             let fresh = is_worn.iter().filter(|is_worn| !**is_worn).count();
             assert!(fresh.abs_diff(is_worn.len() / 2) <= 1, "{fresh} of {}", is_worn.len());

@@ -89,7 +89,8 @@ fn a_hand_over_costs_the_same_in_a_long_queue() {
     let server = Server::start();
     cost_in_short_queue(&server, 4);
     let few = cost_in_short_queue(&server, 16);
-    for waiters in [64, 256, 1000] {
+    // Together with those that are served, a crowd has at most 1,024 own connections.
+    for waiters in [64, 256, 750] {
         let ((took, many), look) = cost_in_long_queue(&server, waiters);
         println!("{waiters} waiters: {many:.1?} in {:.2} ms", took * 1e3);
         let most = most_commands() + cost_of_waiting(waiters + PARTS * PART, took);
