@@ -2483,7 +2483,7 @@ pl_status pl_lock_acquire_start(struct pl_lock *lock,
  *
  * The calling thread asks the server itself. So a free lock is acquired without the cost of waking another thread,
  * while a lock that is in use blocks the caller for at most 3 ms. This suits bindings to languages that have their
- * own threads. On a shared connection that is under load, the call does not wait at all.
+ * own threads. Behind many unanswered commands on a shared connection, the call does not wait at all.
  *
  * @param lock        the lock
  * @param mode        `PL_MODE_SHARED`, `PL_MODE_EXCLUSIVE`, or `PL_MODE_NONE` for the mode of the lock's
