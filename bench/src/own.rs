@@ -43,7 +43,8 @@ pub fn hold(url: &str, count: usize, shared: bool) {
     let clients = if shared { 1 } else { count.div_ceil(LARGEST_POOL) };
     let clients = Vec::from_iter((0..clients).map(|_| Client::new(url, options.clone()).unwrap()));
     let hold = |i: usize| -> Lock {
-        let lock = clients[i % clients.len()].lock(&format!("held-{i}"), LockOptions::new()).unwrap();
+        let lock =
+            clients[i % clients.len()].lock(&format!("held-{i}"), LockOptions::new()).unwrap();
         lock.acquire(Wait::Forever).unwrap();
         lock
     };

@@ -25,18 +25,19 @@ impl Naming {
         match (expect, refusal, &*self) {
             (Expect::Named, None, _) => *self = Self::Named,
             (Expect::Named, Some(refusal), _) => return self.refused(refusal),
-            // A user that may neither set a name nor check keys has the documented rules for
-            // observers, and must not lock.
-            (Expect::KeysChecked(_), Some(refusal), Self::Refused(why))
-                if is_forbidden(refusal) =>
-            {
-                let text = format!("the server says: {why}");
-                return Err(Error::new(Status::Denied, text).lacking(rule::NAME));
-            }
+            _ if self.denial(expect, refusal).is_some() => {}
             (Expect::KeysChecked(_) | Expect::Claimed { .. }, _, Self::Refused(why)) => warn(why),
             _ => {}
         }
         Ok(())
+    }
+
+    /// The error that this reply means for its acquire. A user that may neither set a name nor
+    /// check keys has the documented rules for observers, and must not lock.
+    pub(super) fn denial(&self, expect: Expect, refusal: Option<&Refusal>) -> Option<Error> {
+        let (Expect::KeysChecked(_), Self::Refused(why)) = (expect, self) else { return None };
+        let denied = || Error::new(Status::Denied, format!("the server says: {why}"));
+        refusal.is_some_and(is_forbidden).then(|| denied().lacking(rule::NAME))
     }
 
     fn refused(&mut self, refusal: &Refusal) -> Result<()> {

@@ -373,6 +373,21 @@ fn a_command_that_is_refused_to_one_lock_costs_no_other() {
     assert_eq!(server.shared_connections().len(), 1);
 }
 
+/// A user that may neither name a connection nor check a lock's keys counts as an observer of it.
+#[test]
+fn a_command_that_is_refused_to_an_observer_of_one_lock_costs_no_other() {
+    needs!(ChannelRules);
+    let server = Server::start();
+    let user = "ACL SETUSER limited on >secret +@all -client ~jobs* ~*portalock-master &*";
+    server.run_acl(&user.split(' ').collect::<Vec<_>>());
+    let client = sharing_client(&format!("redis://limited:secret@127.0.0.1:{}", server.port()));
+    let held = lock(&client, "jobs");
+    held.acquire(wait(5_000)).unwrap();
+    assert_eq!(failure(lock(&client, "other").acquire(wait(5_000))).status(), Status::Denied);
+    held.verify(LONG).unwrap();
+    held.release().unwrap();
+}
+
 /// The server refuses a token, and the membership has served another request before or since.
 #[test]
 fn a_refused_token_costs_no_other_request_of_the_membership() {
