@@ -91,11 +91,6 @@
 #define PL_HOLDER_ID_SIZE 33
 
 /**
- * From which number of locks on a client's acquires share a connection.
- */
-typedef struct Sharing Sharing;
-
-/**
  * The settings for one Redis server, and the connections to it. Thread-safe.
  */
 typedef struct pl_client pl_client;
