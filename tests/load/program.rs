@@ -38,7 +38,7 @@ impl Kind {
 
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let connections = if self.shared { "shared" } else { "own" };
+        let connections = if self.shared { "shared" } else { "default" };
         write!(f, "{connections}, {}", if self.reconnect { "reconnect" } else { "plain" })
     }
 }

@@ -43,6 +43,9 @@ pub fn faults(row: &Row, kind: Kind, large: &Outcome, small: Option<&Outcome>) -
 fn budget(row: &Row, kind: Kind, outcome: &Outcome) -> Vec<Limit> {
     let (cost, locks, seconds) = (outcome.cost, outcome.locks as f64, outcome.cost.seconds);
     let own_connections = if kind.shared { 0.0 } else { locks };
+    // Only eight locks have their own connections at a time. Each may have its new socket, the one
+    // that has failed, and that of a lost hold, which stays for the grace.
+    let sockets_of_locks = 3.0 * own_connections.min(8.0);
     let connects_for_lists = PROGRAMS * seconds;
     let connects = row.connects_per_lock as f64 * own_connections.max(1.0)
         + row.connects_per_second as f64 * outcome.recovery.as_secs_f64()
@@ -67,9 +70,7 @@ fn budget(row: &Row, kind: Kind, outcome: &Outcome) -> Vec<Limit> {
         limit("thread starts", cost.thread_starts, row.thread_starts_per_second as f64 * seconds),
         limit("threads", outcome.threads, row.threads as f64),
         limit("look-ups at a time", outcome.lookups, 10.0),
-        // A lock may have its new socket, the one that has failed, and that of a lost hold, which
-        // stays for the grace.
-        limit("descriptors", outcome.descriptors, 3.0 * own_connections + SPARE_DESCRIPTORS as f64),
+        limit("descriptors", outcome.descriptors, sockets_of_locks + SPARE_DESCRIPTORS as f64),
         limit("losses", outcome.losses, if is_kept { 0.0 } else { PROGRAMS * locks }),
         limit("keys left", outcome.keys, 2.0 * locks + 16.0),
     ]
