@@ -239,8 +239,8 @@ public:
     /// the connection of a member: 1 ms to a year, 1 s by default. A member that announces a longer time gets
     /// that.
     ///
-    /// A lock that sets this, but neither session_timeout() nor grace(), has no session timeout, and may learn
-    /// of a loss after the next grant.
+    /// If the lock sets none of session_timeout(), grace() and reconnect(), its session timeout is at least 4/3 of
+    /// this time.
     template <class Rep, class Period>
     [[PORTALOCK_ABI]] lock_options &unavailable_timeout(std::chrono::duration<Rep, Period> span) noexcept
     {
@@ -249,11 +249,7 @@ public:
     }
 
     /// Sets the longest time between two health checks of a held lock: 100 ms to a year, or 0 for no limit; 10
-    /// s by default. A lock with a session timeout is checked at least four times in that timeout.
-    ///
-    /// A lock that sets this, but neither session_timeout() nor grace(), has no session timeout. It is lost if
-    /// a check does not come back within the interval, or within the unavailable timeout if that is shorter.
-    /// That may be after the next grant.
+    /// s by default. A lock is checked at least four times in its session timeout.
     template <class Rep, class Period>
     [[PORTALOCK_ABI]] lock_options &health_check_interval(std::chrono::duration<Rep, Period> span) noexcept
     {

@@ -156,7 +156,7 @@ pub(super) fn of_session_within_max_pause(target: &Target, options: &LockOptions
         let why = "even a planned failover or a clean restart can make holders with reconnect lose their locks";
         return Finding::warning(NAME, found, why, &target.steps_to_fit(&options));
     }
-    let session = target.timeouts(&options).certain_for();
+    let session = target.timeouts(&options).timeout;
     let mut found = format!("{} fits into max_pause", span(session));
     if session < target.session_for_failover() {
         let outage = span(target.failover_time());

@@ -554,8 +554,7 @@ pub extern "C" fn pl_lock_options_set_take(
 /// before a waiter reaps (disconnects) it. If the unresponsive client's own session timeout and grace period add up to
 /// more than this, the waiter leaves it alone for that longer time.
 ///
-/// A lock that sets this, but none of `session_timeout`, `grace` and `reconnect`, has no session timeout, and may learn
-/// of a loss only after another client has got the lock.
+/// If the lock sets none of `session_timeout`, `grace` and `reconnect`, its session timeout is at least 4/3 of this time.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 1000
@@ -573,14 +572,10 @@ pub extern "C" fn pl_lock_options_set_unavailable_timeout(
 }
 
 /// Sets the heartbeat interval: the longest time between two heartbeats of a held lock, which options and metrics call
-/// health checks. A holder with a session timeout sends at least four heartbeats per session timeout.
-///
-/// A lock that sets this, but none of `session_timeout`, `grace` and `reconnect`, has no session timeout. It is lost if
-/// a heartbeat does not come back within the interval, or within `unavailable_timeout` if that is shorter. By then
-/// another client may already have the lock.
+/// health checks. A holder sends at least four heartbeats per session timeout.
 ///
 /// @param options  the options
-/// @param ms       the interval in milliseconds: 100 to 31622400000 (a year), or 0 to send only the heartbeats that a
+/// @param ms       the interval in milliseconds: 100 to 31622400000 (a year), or 0 to send only the heartbeats that the
 ///                 session timeout requires. The default is 10000
 /// @param error    receives the error; may be `NULL`
 /// @return `PL_OK` or `PL_INVALID`

@@ -1,22 +1,21 @@
 //! A timeout for a reply that does not count a stall of this process against the server.
 //! `docs/internals/timing.md` says where it applies.
 
-use std::ops::Add;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::mutant::Mutant;
 
 /// A reply that has been awaited since `since`, and that may take `limit`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AwaitedReply<T> {
-    pub(crate) since: T,
+pub(crate) struct AwaitedReply {
+    pub(crate) since: Instant,
     pub(crate) limit: Duration,
 }
 
-impl<T: Copy + Add<Duration, Output = T>> AwaitedReply<T> {
+impl AwaitedReply {
     /// When the timer first fires. This is well before half of the limit, so that a thread which
     /// merely wakes up a little late does not extend the timeout.
-    fn checkpoint(self) -> T {
+    fn checkpoint(self) -> Instant {
         self.since + self.limit / 3
     }
 }
@@ -25,18 +24,18 @@ impl<T: Copy + Add<Duration, Output = T>> AwaitedReply<T> {
 /// So the timer first fires at a checkpoint, and the server always gets half of the limit after the
 /// process has got there. Without a stall, the timeout ends exactly at the limit.
 #[derive(Debug)]
-pub(crate) struct ReplyTimer<T> {
+pub(crate) struct ReplyTimer {
     /// When the process last passed a checkpoint.
-    passed_at: Option<T>,
+    passed_at: Option<Instant>,
 }
 
-impl<T: Copy + Ord + Add<Duration, Output = T>> ReplyTimer<T> {
+impl ReplyTimer {
     pub(crate) const fn new() -> Self {
         Self { passed_at: None }
     }
 
     /// Returns when the timeout ends. `None` until the process has passed this reply's checkpoint.
-    fn end(&self, reply: AwaitedReply<T>) -> Option<T> {
+    fn end(&self, reply: AwaitedReply) -> Option<Instant> {
         let usual_end = reply.since + reply.limit;
         if Mutant::BlameServerForStall.is_on() {
             return Some(usual_end);
@@ -46,17 +45,17 @@ impl<T: Copy + Ord + Add<Duration, Output = T>> ReplyTimer<T> {
     }
 
     /// Returns the reply's checkpoint, unless the process has passed it.
-    pub(crate) fn checkpoint_ahead(&self, reply: AwaitedReply<T>) -> Option<T> {
+    pub(crate) fn checkpoint_ahead(&self, reply: AwaitedReply) -> Option<Instant> {
         self.end(reply).is_none().then(|| reply.checkpoint())
     }
 
     /// Returns when [`poll`](Self::poll) has to be called next.
-    pub(crate) fn next_timer(&self, reply: AwaitedReply<T>) -> T {
+    pub(crate) fn next_timer(&self, reply: AwaitedReply) -> Instant {
         self.end(reply).unwrap_or_else(|| reply.checkpoint())
     }
 
     /// Notes that the process is running. Returns `true` if the reply is too late.
-    pub(crate) fn poll(&mut self, reply: AwaitedReply<T>, now: T) -> bool {
+    pub(crate) fn poll(&mut self, reply: AwaitedReply, now: Instant) -> bool {
         if self.checkpoint_ahead(reply).is_some_and(|at| now >= at) {
             self.passed_at = Some(now);
         }
@@ -66,6 +65,8 @@ impl<T: Copy + Ord + Add<Duration, Output = T>> ReplyTimer<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use super::*;
 
     fn ms(millis: u64) -> Duration {
@@ -73,12 +74,13 @@ mod tests {
     }
 
     /// Returns when a reply is given up, if the process does not run before `woken`.
-    fn given_up_at(timer: &mut ReplyTimer<Duration>, since: u64, woken: u64) -> Duration {
-        let reply = AwaitedReply { since: ms(since), limit: ms(3_000) };
+    fn given_up_at(timer: &mut ReplyTimer, since: u64, woken: u64) -> Duration {
+        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+        let reply = AwaitedReply { since: *START + ms(since), limit: ms(3_000) };
         loop {
-            let now = timer.next_timer(reply).max(ms(woken));
+            let now = timer.next_timer(reply).max(*START + ms(woken));
             if timer.poll(reply, now) {
-                return now;
+                return now - *START;
             }
         }
     }

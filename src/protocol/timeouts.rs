@@ -2,78 +2,34 @@
 
 use std::time::Duration;
 
-/// When a member gives up a lock that the server does not confirm.
+/// When a member gives up a lock that the server does not confirm. The hold ends at a deadline, and
+/// no waiter reaps the member before the grace is over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum HoldTimeouts {
-    /// The hold ends at a deadline, and no waiter reaps the member before the grace is over.
-    Session {
-        /// The time from the latest confirmation to the deadline.
-        timeout: Duration,
-        /// The time that the program has after the deadline.
-        grace: Duration,
-        /// The time between two health checks.
-        every: Duration,
-    },
-    /// The hold ends when a health check is late. A waiter may have reaped the member by then.
-    Checks {
-        /// The time between two health checks. Zero switches them off.
-        every: Duration,
-        /// How long the member may be silent.
-        unavailable: Duration,
-    },
+pub struct HoldTimeouts {
+    /// The time from the latest confirmation to the deadline.
+    pub timeout: Duration,
+    /// The time that the program has after the deadline.
+    pub grace: Duration,
+    /// The time between two health checks.
+    pub every: Duration,
 }
 
 impl HoldTimeouts {
     /// Returns a session with four health checks in each timeout.
     pub fn session(timeout: Duration, grace: Duration) -> Self {
-        Self::Session { timeout, grace, every: timeout / 4 }
+        Self { timeout, grace, every: timeout / 4 }
     }
 
     /// Returns these timeouts with the session timeout shortened by `span`.
     #[must_use]
     pub fn shorter_by(mut self, span: Duration) -> Self {
-        if let Self::Session { timeout, .. } = &mut self {
-            *timeout = timeout.saturating_sub(span);
-        }
+        self.timeout = self.timeout.saturating_sub(span);
         self
-    }
-
-    /// Tells whether there is a session timeout.
-    pub fn is_session(self) -> bool {
-        matches!(self, Self::Session { .. })
-    }
-
-    /// Returns the time between two health checks, if there are any.
-    pub fn check_every(self) -> Option<Duration> {
-        let (Self::Session { every, .. } | Self::Checks { every, .. }) = self;
-        Some(every).filter(|every| !every.is_zero())
-    }
-
-    /// Returns how long a hold is certain after a confirmation.
-    pub fn certain_for(self) -> Duration {
-        match self {
-            Self::Session { timeout, .. } => timeout,
-            Self::Checks { unavailable, .. } => unavailable,
-        }
-    }
-
-    /// Returns the longest time after a confirmation for which a lock still counts as held. `None`
-    /// if health checks are off.
-    pub fn believed_for(self) -> Option<Duration> {
-        match self {
-            Self::Session { timeout, .. } => Some(timeout),
-            Self::Checks { unavailable, .. } => {
-                self.check_every().map(|every| every + every.min(unavailable))
-            }
-        }
     }
 
     /// Returns how long the member may be silent before a waiter may reap it.
     pub fn reap_after(self) -> Duration {
-        match self {
-            Self::Session { timeout, grace, .. } => timeout + grace,
-            Self::Checks { unavailable, .. } => unavailable,
-        }
+        self.timeout + self.grace
     }
 
     /// Writes [`reap_after`](Self::reap_after) into an id, rounded up. The id is a part of the

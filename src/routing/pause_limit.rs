@@ -18,8 +18,8 @@ impl Target {
         }
         let text = format!(
             "a session_timeout of {} s and a grace period of {} s do not fit into max_pause={}: shorten them, or {}",
-            timeouts.certain_for().as_secs_f64(),
-            grace_of(timeouts).as_secs_f64(),
+            timeouts.timeout.as_secs_f64(),
+            timeouts.grace.as_secs_f64(),
             max_pause.span.as_secs_f64(),
             self.steps_to_fit(options)
         );
@@ -31,14 +31,14 @@ impl Target {
     pub(crate) fn short_session(&self, options: &LockOptions) -> Option<String> {
         let max_pause = self.max_pause_of(options)?;
         let timeouts = self.timeouts(options);
-        if options.session_timeout.is_some() || timeouts.certain_for() >= SESSION_TIMEOUT {
+        if options.session_timeout.is_some() || timeouts.timeout >= SESSION_TIMEOUT {
             return None;
         }
         Some(format!(
             "max_pause={} and a grace period of {} s leave a session timeout of only {} s",
             max_pause.span.as_secs_f64(),
-            grace_of(timeouts).as_secs_f64(),
-            timeouts.certain_for().as_secs_f64()
+            timeouts.grace.as_secs_f64(),
+            timeouts.timeout.as_secs_f64()
         ))
     }
 
@@ -47,7 +47,7 @@ impl Target {
     /// restart could end the hold.
     pub(crate) fn steps_to_fit(&self, options: &LockOptions) -> String {
         let session = options.session_timeout.unwrap_or(SESSION_TIMEOUT);
-        self.steps_to_raise(MaxPause::least_for(session + grace_of(self.timeouts(options))))
+        self.steps_to_raise(MaxPause::least_for(session + self.timeouts(options).grace))
     }
 
     /// The steps that raise `max_pause` safely. All clients have to pause for longer before any
@@ -69,8 +69,4 @@ impl Target {
 /// `announced`.
 pub(crate) fn pause_for(announced: Duration) -> Duration {
     reservation_life(HoldTimeouts::session(announced, Duration::ZERO), VOUCHES_FOR)
-}
-
-fn grace_of(timeouts: HoldTimeouts) -> Duration {
-    timeouts.reap_after() - timeouts.certain_for()
 }

@@ -312,8 +312,7 @@ impl Driver for World {
     }
 
     fn notice(&mut self, actor: usize, notice: Notice) {
-        let now = self.time(actor).uptime;
-        self.actors[actor].status.note(&notice, || now);
+        self.actors[actor].status.note(&notice);
         match notice {
             Notice::Granted { .. } => self.is_granted(actor, self.actors[actor].machine.token()),
             // A waiter that goes into the line has not asked any member yet.

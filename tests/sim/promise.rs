@@ -7,14 +7,12 @@
 
 use std::ops::Range;
 
-use portalock::protocol::HoldTimeouts;
-
 use crate::agenda::Moment;
 use crate::judge::Hold;
 use crate::setup::WAKE;
 use crate::world::World;
 
-/// A hold with a session timeout that the program has not released.
+/// A hold that the program has not released.
 pub struct Belief {
     pub actor: usize,
     hold: Hold,
@@ -37,7 +35,7 @@ impl Belief {
 
 impl World {
     pub fn begin_belief(&mut self, actor: usize, hold: Hold) {
-        let HoldTimeouts::Session { grace, .. } = self.setup.timeouts(actor) else { return };
+        let grace = self.setup.timeouts(actor).grace;
         let host = &self.hosts[self.network[hold.conn].host];
         let line = host.lines[self.network[hold.conn].line].as_ref().expect("a holder has a line");
         let (conns, grace) = (line.conns.clone(), host.clock.true_span(grace));

@@ -111,8 +111,9 @@ pub struct Role {
     pub think: (Moment, Moment),
     /// It begins no acquire before this time.
     pub starts: Moment,
-    /// The timeouts with a session timeout. Without them, `health_every` counts.
+    /// Without them, the session timeout follows from `unavailable`, and there is no grace.
     pub session: Option<HoldTimeouts>,
+    /// Without `session`, the longest time between two health checks. Zero for no limit.
     pub health_every: Moment,
     pub fencing: bool,
     /// One of so many acquires is cancelled. With 0 none is.
@@ -235,8 +236,14 @@ impl Setup {
 
     pub fn timeouts(&self, actor: usize) -> HoldTimeouts {
         let role = &self.actors[actor];
-        let (every, unavailable) = (span(role.health_every), span(self.unavailable[role.lock]));
-        role.session.unwrap_or(HoldTimeouts::Checks { every, unavailable })
+        role.session.unwrap_or_else(|| {
+            // A healthy network must be able to meet every deadline.
+            let least = 8 * self.slowest_step() + 100 * MS;
+            let timeout = least.max(self.unavailable[role.lock] * 4 / 3);
+            let every = if role.health_every == 0 { timeout } else { role.health_every };
+            let every = span(every.min(timeout / 4));
+            HoldTimeouts { timeout: span(timeout), grace: Duration::ZERO, every }
+        })
     }
 
     /// Makes the lock object of an actor.

@@ -13,8 +13,8 @@ use crate::world::{Outcome, World};
 
 const SEEDS: u64 = 80;
 
-/// One process has three locks without a session timeout, which nobody else wants. It stalls once,
-/// for longer than all its timeouts.
+/// One process has three locks, which nobody else wants. It stalls once, for longer than all its
+/// timeouts.
 fn stall_of_a_lone_process(seed: u64, mutant: Option<Mutant>) -> Outcome {
     let mut dice = Dice::with_seed(seed);
     let setup = queue(&mut dice, &[0], 0);

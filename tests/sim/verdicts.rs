@@ -2,7 +2,7 @@
 
 use portalock::protocol::{Mode, Phase};
 
-use crate::agenda::{Event, MS, Moment, micros, span};
+use crate::agenda::{Event, MS, Moment, micros};
 use crate::host::Doing;
 use crate::judge::{Hold, MARGIN, Wait};
 use crate::scenarios::HELD;
@@ -152,7 +152,7 @@ impl World {
         let Some(&Hold { conn, lock, .. }) = self.judge.holds.get(&actor) else { return };
         let host = self.network[conn].host;
         // A deadline passes some time after the failure that has caused it.
-        let believed_for = self.setup.timeouts(actor).believed_for().map_or(0, micros);
+        let believed_for = micros(self.setup.timeouts(actor).timeout);
         let aftermath =
             believed_for + BEYOND_DOUBT + 2 * (self.setup.slowest_crawl + self.setup.slowest());
         // A `CLIENT KILL` can be held up for any time. `was_killed` has judged it.
@@ -226,16 +226,12 @@ impl World {
         }
     }
 
-    /// Sets the time by which a holder must know of the loss. A health check comes after one
-    /// interval at the latest. It fails after a second interval, or after the time that a member
-    /// may be silent. Without health checks, the end of the connection has to reach the host.
+    /// Sets the time by which a holder must know of the loss.
     fn put_loss_known(&mut self, actor: usize, since: Moment, from: Moment) {
         let role = &self.setup.actors[actor];
-        let timeouts = self.setup.timeouts(actor);
-        let bound = timeouts.believed_for().map_or(2 * self.setup.slowest(), micros);
         // A process that has stood still gets one more check.
-        let bound = if timeouts.is_session() { bound + bound / 4 } else { bound };
-        let bound = self.hosts[role.host].clock.true_span(span(bound));
+        let bound =
+            self.hosts[role.host].clock.true_span(self.setup.timeouts(actor).timeout * 5 / 4);
         let (at, serial) = (from + bound + MARGIN + 4 * WAKE, self.actors[actor].serial);
         let paused = self.paused_for(role.host);
         self.agenda.put(at, Event::LossKnown { actor, serial, since, paused });
@@ -266,11 +262,7 @@ impl World {
         let cut = self.is_cut(role.host) && host.cut_since <= since;
         let stalled = self.stalled.is_some() && self.stalled_since <= since;
         let dropped = !self.node.knows(hold.conn);
-        let can_know = match self.setup.timeouts(actor).check_every() {
-            None => dropped && self.is_well(role.host) && host.well_since <= since,
-            Some(_) => cut || stalled || dropped,
-        };
-        if can_know {
+        if cut || stalled || dropped {
             let late = (self.now - since) / MS;
             self.judge.violates(format!(
                 "actor {actor} has not learned for {late} ms that its connection {} is broken",

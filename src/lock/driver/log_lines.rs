@@ -73,7 +73,7 @@ pub(super) fn log(notice: &Notice, subject: &LogSubject<'_>, pause_hint: &str) {
             log::info!(channel, holder:%, state = "held", waited_ms; "acquired");
         }
         Notice::Shortened(timeouts) => log::warn!(
-            channel, holder:%, state = "held", session_timeout_ms = timeouts.certain_for().as_millis();
+            channel, holder:%, state = "held", session_timeout_ms = timeouts.timeout.as_millis();
             "the failover timeout of a sentinel or the cluster node was lowered, so this lock now \
              has a shorter session timeout"
         ),

@@ -55,7 +55,7 @@ enum ConfirmationLimit {
     Until(Instant),
     /// The limit of a plain release. The lock then counts as lost, so a stall of this process must
     /// not use it up.
-    OfReply(AwaitedReply<Instant>, ReplyTimer<Instant>),
+    OfReply(AwaitedReply, ReplyTimer),
 }
 
 impl ConfirmationLimit {

@@ -39,7 +39,7 @@ fn the_example_settings_are_valid_and_add_up() {
         };
         LockOptions::new().session_timeout(ms(session)).unwrap().grace(ms(grace)).unwrap();
         let terms = HoldTimeouts::session(ms(session), ms(grace));
-        assert_eq!(ms(survives), ms(session) - terms.check_every().unwrap(), "{line}");
+        assert_eq!(ms(survives), ms(session) - terms.every, "{line}");
         let silence = terms.reap_after() + drift_in(terms.reap_after());
         let rounded = |time: Duration| (time.as_millis() as u64 + 50).next_multiple_of(100);
         assert_eq!(earliest, rounded(silence), "{line}");

@@ -389,9 +389,9 @@ impl World {
     }
 
     pub fn noticed(&mut self, actor: usize, notice: Notice) {
-        let (now, time, host) = (self.now, self.time(actor), actor / THREADS);
+        let (now, host) = (self.now, actor / THREADS);
         let thread = self.thread(actor);
-        thread.status.note(&notice, || time.uptime);
+        thread.status.note(&notice);
         let (hold, mode, held_since, is_severed) =
             (thread.attempt.hold, thread.mode, thread.held_since, thread.is_severed);
         match notice {

@@ -99,10 +99,10 @@ module Portalock
     # @param grace [Numeric] how long the program then has to stop its work, before another client can get the
     #   lock. The default is 0.5
     # @param unavailable_timeout [Numeric] the least silence after which a waiter ends the connection of a
-    #   member. A member that announces a longer time gets that. The default is 1
+    #   member. A member that announces a longer time gets that. The default is 1. If the lock sets none of
+    #   session_timeout, grace and reconnect, its session timeout is at least 4/3 of this
     # @param health_check_interval [Numeric] the longest time between two checks of a held lock: 0.1 or more, or
-    #   0 for no limit. The default is 10. A lock that sets this or unavailable_timeout, but neither
-    #   session_timeout nor grace, has no session timeout, and may learn of a loss after the next grant
+    #   0 for no limit. The default is 10. A lock is checked at least four times in its session timeout
     # @param hold [Boolean] give the block the {Hold} in place of the lock
     # @yieldparam lock [Lock, Hold] the held lock. The block runs as in {Lock#synchronize}; then the lock is closed
     # @return [Lock, Object] the lock, or the result of the block
