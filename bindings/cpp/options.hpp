@@ -317,15 +317,15 @@ public:
     }
 
     /// Sets whether every exclusive grant gets a fencing token. The default is no. Take the token from a hold_guard:
-    /// mutex::fencing_token() can return that of a later hold.
+    /// mutex::fencing_token() can return that of a later hold. Each token is at least the server's time in
+    /// microseconds, so it needs 64 bits.
     [[PORTALOCK_ABI]] lock_options &fencing(bool yes = true) noexcept
     {
         set(pl_lock_options_set_fencing, yes);
         return *this;
     }
 
-    /// Sets whether a fencing token is at least the server's time in microseconds. This turns fencing on. The
-    /// default is no. See pl_lock_options_set_fencing_clock.
+    /// Another name for fencing(). Grants get tokens if either is set.
     [[PORTALOCK_ABI]] lock_options &fencing_clock(bool yes = true) noexcept
     {
         set(pl_lock_options_set_fencing_clock, yes);
@@ -333,7 +333,7 @@ public:
     }
 
     /// Sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or zero for
-    /// ever. The default is zero. It needs fencing_clock().
+    /// ever. The default is zero. It needs fencing().
     template <class Rep, class Period>
     [[PORTALOCK_ABI]] lock_options &fencing_expiry(std::chrono::duration<Rep, Period> span) noexcept
     {

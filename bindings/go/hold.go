@@ -151,8 +151,8 @@ func (h *Hold) Verify(ctx context.Context) error {
 // [Hold.Slots].
 //
 // Every exclusive hold gets a higher token than all earlier holds, including those in other processes and languages,
-// unless the server loses its counter (see [WithFencingClock]). A resource can remember the highest token that it has
-// seen and reject lower ones, so that a former holder's late write does no harm.
+// even if the server loses its data. A resource can remember the highest token that it has seen and reject lower ones,
+// so that a former holder's late write does no harm.
 func (h *Hold) FencingToken() (uint64, error) {
 	defer runtime.KeepAlive(h.mutex)
 	return h.mutex.core.token(h.held, nil)

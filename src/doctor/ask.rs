@@ -251,6 +251,9 @@ impl TestCommands<'_> {
             Right::Kill => vec!["CLIENT", "KILL", "ID", NO_CLIENT, "TYPE", "pubsub"],
             Right::Script => self.script("return 1"),
             Right::Token => vec!["INCR", &self.fence],
+            Right::Time => vec!["TIME"],
+            Right::ReadToken => vec!["GET", &self.fence],
+            Right::WriteToken => vec!["SET", &self.fence, "1"],
             Right::Line => vec!["EXPIRE", &self.tickets, "86400"],
             Right::Guard => vec!["PERSIST", &self.fence],
             Right::Slots => vec!["CLUSTER", "SLOTS"],
@@ -287,6 +290,8 @@ impl TestCommands<'_> {
             Right::Kill => Some(vec!["CLIENT", "KILL", "ID", NO_CLIENT]),
             // The server checks the permission first, and then refuses `later`, which is no number.
             Right::Line => Some(vec!["EXPIRE", &self.tickets, "later"]),
+            // The same goes for the option `wrong`.
+            Right::WriteToken => Some(vec!["SET", &self.fence, "", "wrong"]),
             right => Some(self.real(right)),
         }
     }

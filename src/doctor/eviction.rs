@@ -33,13 +33,8 @@ impl<'a> Policy<'a> {
         if !self.evicts() {
             return Finding::fine(NAME, self.name);
         }
-        let mut why =
-            "a server that is out of memory may evict the keys of hold periods and reservations: \
-             a job then runs twice in its hold period, and a holder with reconnect loses its lock"
-                .to_owned();
-        if self.name.starts_with("allkeys-") {
-            why += "; it may also evict a fencing counter, which then starts again at 1";
-        }
-        Finding::warning(NAME, self.name, &why, FIX)
+        let why = "a server that is out of memory may evict the keys of hold periods and reservations: \
+             a job then runs twice in its hold period, and a holder with reconnect loses its lock";
+        Finding::warning(NAME, self.name, why, FIX)
     }
 }

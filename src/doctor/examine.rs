@@ -127,15 +127,16 @@ fn of_databases(own: i64, members: &[Member]) -> Option<Finding> {
     let others: BTreeSet<_> =
         members.iter().filter_map(|member| member.database).filter(|db| *db != own).collect();
     if others.is_empty() {
-        let found =
-            format!("{own}; it has its own fencing counters, but all databases share the locks");
+        let found = format!(
+            "{own}; it has its own hold periods and reservations, but all databases share the locks"
+        );
         return (own != 0).then(|| Finding::fine("database", found));
     }
     let others: Vec<_> = others.iter().map(i64::to_string).collect();
     Some(Finding::warning(
         "database",
         format!("the URL has database {own}, and clients of the lock use {}", others.join(", ")),
-        "all databases share the lock, but each has its own counters: fencing tokens repeat and go back",
+        "all databases share the lock, but each has its own keys: clients miss each other's hold periods and reservations",
         "use one database in all clients of a lock, and different lock names for different environments",
     ))
 }

@@ -76,7 +76,7 @@ fn loading() -> Finding {
         "loading",
         "the server is still loading its data",
         "plain locks work, but until the data is loaded, no lock can be acquired with the options hold_at_least \
-         (--once-per, --hold-at-least), fencing (--fence-env, --fence-clock) or reconnect",
+         (--once-per, --hold-at-least), fencing (--fence-env) or reconnect",
         "wait until INFO persistence shows loading:0, and run portalock doctor again",
     )
 }
@@ -284,7 +284,7 @@ fn replication(info: &Map) -> Option<Finding> {
     Some(Finding::warning(
         "replication",
         format!("the replica's connection to its master is {status}"),
-        "it may not take over from its master; if it does, fencing counters go back to old values",
+        "it may not take over from its master; if it does, it lacks the latest hold periods and reservations",
         "read the replica's log, and check masterauth and the network",
     ))
 }

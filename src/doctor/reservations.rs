@@ -1,4 +1,4 @@
-//! What the options `reconnect` and `fencing_clock` need from the master of a lock.
+//! What the options `reconnect` and `fencing` need from the master of a lock.
 //! `docs/reconnect.md` has the rules.
 
 use std::time::Duration;
@@ -25,7 +25,7 @@ const HOLD: &str = "HOLD";
 const MASTER: &str = "MASTER";
 const FENCE: &str = "FENCE";
 
-/// The commands that reservations and `fencing_clock` need, each in a form that changes nothing.
+/// The commands that reservations and `fencing` need, each in a form that changes nothing.
 /// The writes have invalid arguments or an empty field name; the server checks the permission
 /// first.
 const NEEDED: [&[&str]; 14] = [
@@ -49,7 +49,7 @@ const NEEDED: [&[&str]; 14] = [
 const TO_SEE: [&[&str]; 2] = [&["EXISTS", HOLD], &["HGETALL", HOLD]];
 
 impl Client {
-    /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond what
+    /// Checks what locks with the options `reconnect` and `fencing` need beyond what
     /// [`examine`](Self::examine) covers: the user's permissions, the server settings that can end
     /// a hold, the failover times, and the recovery pause. The call runs the Lua scripts of these
     /// options on keys of its own, and then removes those keys. In a cluster, it examines the
@@ -202,7 +202,7 @@ fn of_rights(missing: &str) -> Finding {
     if missing.is_empty() {
         return Finding::fine(NAME, "this user has all permissions that reservations need");
     }
-    let why = "acquires with reconnect or fencing_clock fail, or waiters do not see a holder that is disconnected";
+    let why = "acquires with reconnect or fencing fail, or waiters do not see a holder that is disconnected";
     Finding::danger(
         NAME,
         format!("this user lacks {missing}"),

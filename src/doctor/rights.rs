@@ -16,6 +16,10 @@ pub(crate) enum Right {
     Kill,
     Script,
     Token,
+    /// The three further commands with which a script makes a fencing token.
+    Time,
+    ReadToken,
+    WriteToken,
     /// To use the key that counts tickets, and to let it expire.
     Line,
     /// In a cluster: to send `PERSIST`. The library uses this write to learn whether a master is
@@ -28,7 +32,7 @@ pub(crate) enum Right {
 }
 
 /// The rights on every server. Those that every lock needs come first.
-pub(super) const RIGHTS: [Right; 10] = [
+pub(super) const RIGHTS: [Right; 13] = [
     Right::Subscribe,
     Right::Count,
     Right::Name,
@@ -38,6 +42,9 @@ pub(super) const RIGHTS: [Right; 10] = [
     Right::Kill,
     Right::Script,
     Right::Token,
+    Right::Time,
+    Right::ReadToken,
+    Right::WriteToken,
     Right::Line,
 ];
 
@@ -108,6 +115,9 @@ impl Right {
             Self::Kill => rule::KILL,
             Self::Script => rule::SCRIPT,
             Self::Token => rule::TOKEN,
+            Self::Time => rule::TIME,
+            Self::ReadToken => rule::GET,
+            Self::WriteToken => rule::SET,
             Self::Line => rule::EXPIRE,
             Self::Guard => rule::GUARD,
             Self::Slots => rule::SLOTS,
@@ -131,12 +141,13 @@ impl Right {
             Self::List | Self::Kill => "if a holder stalls, all waiters wait for it",
             Self::Script => {
                 "while a client subscribes by pattern, waiters do not get the lock; contended locks are \
-                 slower, because each client has to ask all others"
+                 slower, because each client has to ask all others; acquires with a fencing token fail"
             }
             Self::Token => {
                 "acquires with a fencing token fail; contending writers are slower, because the \
                  server cannot assign them queue positions"
             }
+            Self::Time | Self::ReadToken | Self::WriteToken => "acquires with a fencing token fail",
             Self::Line => {
                 "without the key, contending writers are slower; without the command, the key \
                  that assigns their queue positions stays on the server"
@@ -153,13 +164,13 @@ impl Right {
     /// Whether every lock needs this right.
     fn is_essential(self) -> bool {
         use Right::*;
-        !matches!(self, Name | List | Kill | Script | Token | Line | Slots | State)
+        matches!(self, Subscribe | Count | Publish | Unsubscribe | Guard)
     }
 
     fn finding(self, standing: &Permission, named: bool, names: &Names) -> Option<Finding> {
         let sharded = names.slot().is_some();
         let name = match self {
-            Self::Token | Self::Guard => rule::KEY,
+            Self::Token | Self::ReadToken | Self::WriteToken | Self::Guard => rule::KEY,
             Self::Line => rule::LINE_KEY,
             _ => rule::CHANNELS,
         };

@@ -1,4 +1,4 @@
-//! Runs the scripts of `reconnect` and `fencing_clock`. Some services refuse in a script what they
+//! Runs the scripts of `reconnect` and `fencing`. Some services refuse in a script what they
 //! allow outside.
 
 use super::ask::info_fields;
@@ -41,7 +41,8 @@ fn run(
 }
 
 fn judge(answers: &[Reply]) -> Finding {
-    let why = "acquires with reconnect or fencing_clock fail, and holders with reconnect may lose their locks";
+    let why =
+        "acquires with reconnect or fencing fail, and holders with reconnect may lose their locks";
     for reply in answers {
         let Reply::Refused(refusal) = reply else { continue };
         if refusal.reason == Reason::Forbidden(Lacks::Name) {
@@ -66,7 +67,7 @@ fn judge(answers: &[Reply]) -> Finding {
         return Finding::danger(NAME, found, why, fix);
     }
     let tells = |back: usize, name: &str| matches!(answers.iter().nth_back(back), Some(Reply::Text(info)) if info_fields(info).contains_key(name));
-    let runs = "the server runs the scripts for reconnect and fencing_clock";
+    let runs = "the server runs the scripts for reconnect and fencing";
     if tells(0, "master_replid") {
         Finding::fine(NAME, runs)
     } else if tells(1, "run_id") {

@@ -590,7 +590,8 @@ pub extern "C" fn pl_lock_options_set_health_check_interval(
     })
 }
 
-/// Sets whether every exclusive grant gets a fencing token. See `pl_hold_fencing_token`.
+/// Sets whether every exclusive grant gets a fencing token. See `pl_hold_fencing_token`. Each token is at least the
+/// server's time in microseconds, so it needs 64 bits.
 ///
 /// @param options  the options
 /// @param yes      the default is `false`
@@ -608,9 +609,7 @@ pub extern "C" fn pl_lock_options_set_fencing(
     })
 }
 
-/// Sets whether fencing tokens are clock-based, which means that each token is at least the server's time in
-/// microseconds. This turns fencing on. The tokens then keep increasing even if the server loses the counter, but they
-/// need more than 32 bits.
+/// Another name for `pl_lock_options_set_fencing`. Grants get tokens if either is set.
 ///
 /// @param options  the options
 /// @param yes      the default is `false`
@@ -628,9 +627,9 @@ pub extern "C" fn pl_lock_options_set_fencing_clock(
     })
 }
 
-/// Sets how long the server keeps the counter for fencing tokens after it has issued the latest token. Every client of
-/// the lock then needs `fencing_clock`, or its tokens would start again after the counter has expired. If you set this
-/// option without `fencing_clock`, `pl_lock_new` returns `PL_INVALID`.
+/// Sets how long the server keeps the counter for fencing tokens after it has issued the latest token. Do not set it if
+/// Python's portalocker uses the lock, because its tokens would start again at 1. If you set this option without
+/// `fencing`, `pl_lock_new` returns `PL_INVALID`.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year), or 0 for ever. The default is 0

@@ -282,9 +282,6 @@ impl World {
             self.sever(conn, Some(last));
         }
         self.node.restart(self.setup.keeps_counters);
-        if !self.setup.keeps_counters {
-            self.judge.counters_lost();
-        }
         self.down = true;
         self.relieve_in(span, Relief::Boot);
         true

@@ -293,10 +293,6 @@ impl Judge {
         }
     }
 
-    pub fn counters_lost(&mut self) {
-        self.tokens.fill(0);
-    }
-
     pub fn token(&mut self, actor: usize, lock: usize, token: u64) {
         let highest = self.tokens[lock];
         if token <= highest {

@@ -24,6 +24,11 @@ impl Keys {
         self.now_ms = now.as_millis() as u64;
     }
 
+    /// Removes all keys. The clock goes on.
+    pub fn clear(&mut self) {
+        self.counters.clear();
+    }
+
     /// The time in milliseconds.
     pub fn now(&self) -> u64 {
         self.now_ms

@@ -17,8 +17,8 @@ use crate::scripts::{Data, Engine, ScriptCache, number};
 
 pub type Name = Vec<u8>;
 
-const USE_KEYS: [&[u8]; 9] =
-    [b"EVAL", b"EVALSHA", b"EXISTS", b"EXPIRE", b"GET", b"HDEL", b"HGETALL", b"INCR", b"SET"];
+const USE_KEYS: [&[u8]; 8] =
+    [b"EVAL", b"EVALSHA", b"EXISTS", b"EXPIRE", b"GET", b"HDEL", b"HGETALL", b"SET"];
 
 /// A connection that another client has ended with `CLIENT KILL`.
 pub struct Kill {
@@ -178,7 +178,7 @@ impl Node {
         self.dirty.clear();
         self.scripts.flush();
         if !keeps {
-            self.keys = Keys::default();
+            self.keys.clear();
         }
     }
 
@@ -375,10 +375,6 @@ impl Node {
             }
             // A cluster's node is asked this about a key that never expires.
             [b"PERSIST", _] => self.reply(conn, |out| int(out, 0)),
-            [b"INCR", key] => {
-                let value = self.keys.increment(key);
-                self.reply(conn, |out| int(out, value));
-            }
             _ => panic!("the simulated node does not know the command {:?}; add it", words.first()),
         }
     }

@@ -153,6 +153,11 @@ impl Data<'_> {
             }
             ("draw_ticket", [_, key]) => Some(Reply::Number(self.draw(key) as i64)),
             ("exact_ping" | "writers_ping", rest) => run_ping(self, words[1], rest),
+            ("draw_by_clock", [_, key, b"0"]) => {
+                let token = self.keys.increment(key).max(now as i64 * 1_000);
+                self.keys.set(key, token);
+                Some(Reply::Text(token.to_string().into()))
+            }
             // A server in memory needs none of the next two.
             ("note", [_, key, presence, message, life, old_below]) => {
                 let is_there = count(presence) > 0;

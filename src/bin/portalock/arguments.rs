@@ -259,8 +259,8 @@ pub struct Run {
     ///
     /// The token is a number that increases each time the lock is acquired exclusively with
     /// fencing. Send it with every write, so that your database can reject late writes from a
-    /// former holder.
-    #[arg(long)]
+    /// former holder. It is at least the server's time in microseconds, so it needs 64 bits.
+    #[arg(long, visible_alias = "fence-clock", overrides_with = "fence_env")]
     pub fence_env: bool,
     /// Run this command line with $SHELL -c, or with /bin/sh -c if SHELL is not set
     #[arg(short = 'c', long = "command", value_name = "COMMAND", conflicts_with = "program")]
@@ -335,14 +335,8 @@ pub struct Run {
     /// Describe this client in the output of `portalock holders`, in up to 256 bytes
     #[arg(long, value_name = "TEXT", help_heading = "More lock options")]
     pub label: Option<String>,
-    /// Like --fence-env, but tokens keep increasing even if Redis loses the fencing counter
-    ///
-    /// Each token is at least the server's current time in microseconds.
-    #[arg(long, help_heading = "More lock options")]
-    pub fence_clock: bool,
-    /// Let the fencing counter's key expire this long after the last token was issued; all clients
-    /// of the lock must use --fence-clock
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "fence_clock")]
+    /// Let the fencing counter's key expire this long after the last token was issued
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "fence_env")]
     #[arg(allow_negative_numbers = true, help_heading = "More lock options")]
     pub fence_expiry: Option<Duration>,
     /// What to do with the command and the processes that it started if the lock is lost
@@ -580,7 +574,7 @@ pub struct Doctor {
     /// channels and keys
     #[arg(short, long, value_name = "NAME")]
     pub lock: Option<String>,
-    /// Also check the requirements of the reconnect and fencing_clock options, and show how long
+    /// Also check the requirements of the reconnect and fencing options, and show how long
     /// the recovery pause would delay the next acquisition
     #[arg(long)]
     pub reconnect: bool,

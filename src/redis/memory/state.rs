@@ -159,7 +159,6 @@ impl State {
                 let found = self.channels.keys().filter(|channel| glob::matches(pattern, channel));
                 Frame::List(found.map(|channel| bulk(channel.clone())).collect())
             }
-            (b"INCR", [key]) => Frame::Number(self.draw(key) as usize),
             // The doctor tries whether scripts run at all.
             (b"EVAL", [b"return 1", b"0"]) => Frame::Number(1),
             (b"EVAL", [script, b"1", key]) if DRAW_TICKET.is(script) => {

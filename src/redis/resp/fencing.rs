@@ -10,24 +10,14 @@ pub(super) static RESTORE_TOKEN: Script = Script::new(lua!("restore_token.lua"))
 
 impl Commands {
     pub(crate) fn draw_token(&mut self, names: &Names, tokens: Tokens) {
-        let key = names.fence_key().into();
-        match tokens {
-            Tokens::Counted => self.push(Expect::Token, &["INCR".into(), key]),
-            Tokens::Timed { expiry } => {
-                let expiry = (expiry.as_millis() as u64).into();
-                self.eval(Expect::TimedToken, &DRAW_BY_CLOCK, &[key], &[expiry]);
-            }
-        }
+        let (key, expiry) = (names.fence_key().into(), tokens.expiry.as_millis() as u64);
+        self.eval(Expect::Token, &DRAW_BY_CLOCK, &[key], &[expiry.into()]);
     }
 
     /// Raises the counter to `token`, so that the next token is higher. A restart or a failover may
     /// have set the counter back.
     pub(crate) fn restore_token(&mut self, names: &Names, token: u64, tokens: Tokens) {
-        let expiry = match tokens {
-            Tokens::Counted => 0,
-            Tokens::Timed { expiry } => expiry.as_millis() as u64,
-        };
-        let key = names.fence_key().into();
+        let (key, expiry) = (names.fence_key().into(), tokens.expiry.as_millis() as u64);
         self.eval(Expect::BestEffort, &RESTORE_TOKEN, &[key], &[token.into(), expiry.into()]);
     }
 }

@@ -14,6 +14,9 @@ pub(crate) const KILL: &str = "+client|kill";
 pub(crate) const OR_REAP_ALL: &str = "or let another user run portalock reap --all --watch";
 pub(crate) const SCRIPT: &str = "+eval";
 pub(crate) const TOKEN: &str = "+incr";
+pub(crate) const TIME: &str = "+time";
+pub(crate) const GET: &str = "+get";
+pub(crate) const SET: &str = "+set";
 /// Without this rule, the counter of tickets never expires.
 pub(crate) const EXPIRE: &str = "+expire";
 pub(crate) const GUARD: &str = "+persist";

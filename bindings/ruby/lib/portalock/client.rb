@@ -70,7 +70,8 @@ module Portalock
     #   with the server the acquire still tries again until the time is up
     # @param leave_early [Boolean] give up the place shortly before the timeout, if the queue is too long for it. An
     #   overloaded lock then serves many more requests, but an acquire can miss a grant at the very end of its time
-    # @param fencing [Boolean] give every exclusive grant a fencing token: {Hold#fencing_token}
+    # @param fencing [Boolean] give every exclusive grant a fencing token: {Hold#fencing_token}. It is at least the
+    #   server's time in microseconds, so it needs 64 bits
     # @param hold_at_least [Numeric] how long after its grant the lock stays taken, even if it is released or
     #   closed earlier. The release does not wait for this time. The server keeps it, also beyond the end of the
     #   process. The default is 0
@@ -82,10 +83,9 @@ module Portalock
     # @param resizable [Boolean] let a {Semaphore} accept holders with another number of permits. Each client takes
     #   only slots below its own number, so the holders never exceed the greatest one in use
     # @param take [Integer] how many permits of a {Semaphore} each acquire takes, all or none. The default is 1
-    # @param fencing_clock [Boolean] like fencing, and each token is at least the server's time in microseconds.
-    #   Tokens then rise even if the server loses the counter
+    # @param fencing_clock [Boolean] another name for fencing
     # @param fencing_expiry [Numeric] how long the server keeps the counter after the latest token, or 0 for ever.
-    #   All members of the lock need fencing_clock
+    #   It needs fencing
     # @param reconnect [Boolean] let a hold outlive its connection: a reset, a restart or a failover. In return, the
     #   next holder has to wait for its reservation after a crash, and after the start of a server
     # @param label [String] a text for people who ask who holds the lock: at most 256 bytes
