@@ -14,11 +14,6 @@ use crate::redis::resp::Reply;
 use crate::redis::server::{BlockingConnection, DEMOTED_WITHIN};
 use crate::routing::Target;
 
-/// How long a holder of `portalock run` needs to stop by default: a session timeout of 10 s plus a
-/// grace of 10 s. The advice for `reservation_time` covers at least this, since the library's
-/// defaults are shorter.
-const OF_COMMAND: Duration = Duration::from_secs(20);
-
 /// Whether the URL names one server, and neither sentinels nor a cluster.
 pub(super) fn is_plain(target: &Target) -> bool {
     target.sentinels().is_none() && target.cluster().is_none()
@@ -74,38 +69,14 @@ pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
 
 /// A finding for locks with `reconnect`, if sentinels watch the server but the URL names the server
 /// directly. After a failover, holders then stay at the old master until it is made a replica, so
-/// the new master's pause has to outlast that. `holders` are the [`times_of_holders`].
-pub(super) fn of_reservation_time(
-    sentinels: i64,
-    target: &Target,
-    options: &LockOptions,
-    holders: &[Duration],
-) -> Option<Finding> {
-    const NAME: &str = "reservation_time";
-    let longest = holders.iter().copied().fold(options.timeouts().reap_after(), Duration::max);
-    let set = target.least_reservation_time();
+/// the new master's pause has to outlast that.
+pub(super) fn of_hidden_sentinels(sentinels: i64) -> Option<Finding> {
     (sentinels > 0).then(|| {
-        if set >= longest + DEMOTED_WITHIN {
-            let found = format!("{} covers a failover, but not a network partition", span(set));
-            return Finding::fine(NAME, found);
-        }
-        let seconds = (longest.max(OF_COMMAND) + DEMOTED_WITHIN).as_millis().div_ceil(1_000);
-        if set.is_zero() {
-            let found = format!(
-                "sentinels watch this server, so {} are added, which covers a failover, but not a network partition; \
-                 with clients of 0.5.0 or earlier, add reservation_time={seconds} to the URL of all clients",
-                span(DEMOTED_WITHIN)
-            );
-            return Finding::fine(NAME, found);
-        }
-        Finding::danger(
-            NAME,
-            format!("sentinels: {}", plain_url(sentinels)),
-            "after a failover the old master keeps renewing reservations, while the new one grants the same locks",
-            &format!(
-                "use redis-sentinel://HOST:PORT,…/NAME, or add reservation_time={seconds} to the URL of all clients"
-            ),
-        )
+        let found = format!(
+            "sentinels watch this server, so {} are added, which covers a failover, but not a network partition",
+            span(DEMOTED_WITHIN)
+        );
+        Finding::fine("reservation_time", found)
     })
 }
 

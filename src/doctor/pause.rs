@@ -44,11 +44,12 @@ impl Lengths {
         hidden_sentinels: i64,
     ) -> Result<Self> {
         let least = target.least_reservation_time();
-        let is_extended = hidden_sentinels > 0 && least.is_zero();
+        let is_extended = hidden_sentinels > 0;
+        let extension = if is_extended { DEMOTED_WITHIN } else { Duration::ZERO };
         let length = |options: &mut LockOptions| {
             let options = options.reconnect(true);
             let needed = target.needed_life(target.timeouts(options), options);
-            if is_extended { needed + DEMOTED_WITHIN } else { needed.max(least) }
+            least.max(needed + extension)
         };
         let grace = target.default_grace(OF_COMMAND, options.session_timeout);
         let of_command =

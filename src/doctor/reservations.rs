@@ -97,8 +97,7 @@ impl Client {
                 findings.extend(replicas.of_spare());
                 let holders = failover::times_of_holders(connection, &names)?.unwrap_or_default();
                 let sentinels = failover::hidden_sentinels(connection, target)?;
-                findings
-                    .extend(failover::of_reservation_time(sentinels, target, options, &holders));
+                findings.extend(failover::of_hidden_sentinels(sentinels));
                 findings.extend(fixed_server::objection(connection, target, sentinels)?);
                 // Suggest `fixed_server` only if the user has all rights. Without `INFO`, the
                 // doctor would not see replicas that make it unsafe.

@@ -12,7 +12,7 @@ use crate::support::locks::{client, problems};
 use crate::support::proxy::Proxy;
 use crate::support::reconnect::holds::{Hold, patient};
 use crate::support::reconnect::{options, settle, settled};
-use crate::support::sentinel::{Estate, MASTER, advised};
+use crate::support::sentinel::{Estate, MASTER};
 use crate::support::{Server, wait_until};
 
 /// Returns a URL that leads each new connection to the port in `behind`.
@@ -34,15 +34,12 @@ fn next_failover(url: &str) -> String {
 }
 
 #[test]
-fn with_the_parameter_that_the_doctor_names_two_never_hold_in_a_failover() {
+fn with_a_short_reservation_time_two_never_hold_in_a_failover() {
     holds_outlive_a_failover(&Estate::start(), |url| {
         assert!(
             problems(url, None).iter().any(|finding| finding.fix.contains("redis-sentinel://"))
         );
-        let [danger] =
-            problems_of_reconnect(&format!("{url}?reservation_time=1")).try_into().unwrap();
-        assert_eq!(danger.severity, Severity::Danger);
-        format!("{url}?{}", advised(&danger.fix, "reservation_time"))
+        format!("{url}?reservation_time=1")
     });
 }
 
@@ -52,7 +49,7 @@ fn without_a_parameter_two_never_hold_in_a_failover() {
 }
 
 #[test]
-fn sentinels_extend_the_first_reservation_unless_the_url_has_a_time() {
+fn sentinels_extend_the_first_reservation_unless_the_url_has_a_longer_time() {
     let (estate, unwatched) = (Estate::start(), settled());
     settle(&estate.servers[0]);
     let life = |server: &Server, query: &str| {
@@ -64,7 +61,8 @@ fn sentinels_extend_the_first_reservation_unless_the_url_has_a_time() {
         left.as_secs()
     };
     assert!((25..28).contains(&life(&estate.servers[0], "")));
-    assert!(life(&estate.servers[0], "?reservation_time=1") < 3);
+    assert!((25..28).contains(&life(&estate.servers[0], "?reservation_time=1")));
+    assert!((55..=60).contains(&life(&estate.servers[0], "?reservation_time=60")));
     assert!(life(&unwatched, "") < 3);
 }
 

@@ -36,10 +36,10 @@ impl ReservationTimes {
         self.least.get_or_init(|| span);
     }
 
-    /// Records the reservation time of a lock object, before its first claim. The time is forgotten
-    /// when the result is dropped.
-    pub fn add_own(&self, names: &Names, life: Duration) -> OwnTime {
-        lock(&self.own).add(name_of(names), life)
+    /// Records the reservation time that a lock object [needs](Entry::needed), before its first
+    /// claim. The time is forgotten when the result is dropped.
+    pub fn add_own(&self, names: &Names, needed: Duration) -> OwnTime {
+        lock(&self.own).add(name_of(names), needed)
     }
 
     /// Notes the time that another member of a lock announces in its id. `own` is the id of the
@@ -69,15 +69,8 @@ impl ReservationTimes {
         if let Some(longer) = longest_met {
             self.warn(names, longer);
         }
-        longest_met.unwrap_or(own.life).max(of_objects + self.extension(own))
-    }
-
-    /// By how much this entry lasts longer because the server is watched by sentinels that the URL
-    /// does not name. Other members prolong their entries by as much, so a new master's pause has
-    /// to include this time. Zero if the URL sets `reservation_time` or `max_pause`, which is meant
-    /// to cover all members.
-    fn extension(&self, own: &Entry) -> Duration {
-        if self.least().is_zero() { own.life.saturating_sub(own.needed) } else { Duration::ZERO }
+        // Other holders extend their entries by as much as this one.
+        longest_met.unwrap_or(own.life).max(of_objects + own.extension)
     }
 
     /// The longest reservation time among the members that the client has met, if that is longer
@@ -85,7 +78,7 @@ impl ReservationTimes {
     fn longest_met(&self, names: &Names, own: &Entry) -> Option<Duration> {
         let announced = *lock(&self.longest).get(name_of(names))?;
         let more = announced.checked_sub(announced_in(own.id.0)?)?;
-        let longest = own.needed + self.extension(own) + more + drift_in(more);
+        let longest = own.needed + own.extension + more + drift_in(more);
         (longest > own.life).then_some(longest)
     }
 

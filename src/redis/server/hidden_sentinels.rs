@@ -29,14 +29,13 @@ impl HiddenSentinels {
 
     /// Warns if sentinels watch the server although the URL does not name them. `sentinels` is
     /// their number, and only the first call can warn. The warning is for locks that two clients
-    /// could hold after a failover: those without a reservation, or with too short a
-    /// `reservation_time`.
+    /// could hold after a failover: those without a reservation.
     pub(super) fn warn(&self, sentinels: u64) {
         if !self.is_warning_decided.swap(true, Ordering::Relaxed) && sentinels > 0 {
             log::warn!(
                 target: "portalock::setup", sentinels;
                 "sentinels watch this server, but the URL does not name them, so two clients can hold a lock after a failover: \
-                 use redis-sentinel://, or reconnect with the reservation_time that portalock doctor --reconnect names"
+                 use redis-sentinel://, or reconnect"
             );
         }
     }
@@ -60,7 +59,7 @@ impl HiddenSentinels {
             log::warn!(
                 target: "portalock::setup", sentinels;
                 "sentinels watch this server, but the URL does not name them, so locks with reconnect wait {} s longer after a \
-                 failover or a holder's crash: use redis-sentinel://, or override this with reservation_time in the URL",
+                 failover or a holder's crash: use redis-sentinel://",
                 DEMOTED_WITHIN.as_secs()
             );
         }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use redis::Value;
 
 use super::cluster_node::NodeCheck;
-use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
+use super::hidden_sentinels::HiddenSentinels;
 use super::server::Server;
 use crate::base::error::{Cause, Error, Result, Status};
 use crate::base::first_time::warn_once;
@@ -95,18 +95,12 @@ impl RoleWatch {
         self.node.as_ref().map_or(NodeQuestions::None, |node| node.questions(is_resp2))
     }
 
-    /// Makes the next check of the role also count the sentinels, unless the lock's reservation
-    /// outlasts their failover.
-    pub(super) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
+    /// Makes the next check of the role also count the sentinels, to warn of them.
+    pub(super) fn beware_of_sentinels(&mut self, server: &Server) {
         let access = &server.access;
-        let outlasts = |time: Duration| {
-            server.extends_reservations()
-                || access.reservation_time >= time.saturating_add(DEMOTED_WITHIN)
-        };
         if matches!(self.sentinels, Sentinels::Unasked)
             && !access.hidden_sentinels.is_warning_decided()
             && server.may_hide_sentinels()
-            && !reserved_for.is_some_and(outlasts)
         {
             self.sentinels = Sentinels::Due(access.hidden_sentinels.clone());
         }

@@ -94,13 +94,14 @@ impl World {
 
 #[test]
 fn behind_a_plain_url_the_new_master_pauses_until_sentinels_have_demoted_the_old_one() {
-    let run = |seed, reservation_time| {
-        let mut world = World::with_holder(Plan { reservation_time, ..plan(seed, SESSION) }, 3);
+    let run = |seed, reservation_time, sentinels| {
+        let plan = Plan { reservation_time, ..plan(seed, SESSION) };
+        let mut world = World::with_holder(plan, sentinels);
         let new = world.promote_for(NEWCOMER);
         world.start_newcomer();
         // The promotion has closed the connections of the sentinels.
         world.pass(SECOND);
-        world.masters.all[new].node.sentinels = 3;
+        world.masters.all[new].node.sentinels = sentinels;
         world.pass(DEMOTION / 2);
         // A new process knows nothing of them when it sends its first claim.
         world.crash(NEWCOMER);
@@ -110,15 +111,16 @@ fn behind_a_plain_url_the_new_master_pauses_until_sentinels_have_demoted_the_old
         world
     };
     for seed in SEEDS {
-        run(seed, 0).has_kept_the_hold(seed);
-        run(seed, 1).has_had_two_holders(seed);
+        run(seed, seed % 2, 3).has_kept_the_hold(seed);
+        run(seed, seed % 2, 0).has_had_two_holders(seed);
     }
 }
 
 #[test]
 fn behind_a_plain_url_the_entry_at_the_old_master_lasts_until_sentinels_have_demoted_it() {
-    let run = |seed, reservation_time| {
-        let mut world = World::with_holder(Plan { reservation_time, ..plan(seed, SESSION) }, 3);
+    let run = |seed, reservation_time, sentinels| {
+        let plan = Plan { reservation_time, ..plan(seed, SESSION) };
+        let mut world = World::with_holder(plan, sentinels);
         world.promote_for(HOLDER);
         world.demote_for(HOLDER);
         world.start_newcomer();
@@ -126,8 +128,8 @@ fn behind_a_plain_url_the_entry_at_the_old_master_lasts_until_sentinels_have_dem
         world
     };
     for seed in SEEDS {
-        run(seed, 0).has_kept_the_hold(seed);
-        run(seed, 1).has_had_two_holders(seed);
+        run(seed, seed % 2, 3).has_kept_the_hold(seed);
+        run(seed, seed % 2, 0).has_had_two_holders(seed);
     }
 }
 

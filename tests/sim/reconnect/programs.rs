@@ -417,6 +417,7 @@ impl Driver for World {
             mode,
             life,
             needed,
+            extension: Duration::ZERO,
             master_key: Names::master_key(None),
             term: EntryTerm::None,
         };
@@ -427,7 +428,7 @@ impl Driver for World {
         thread.status.joins_on(join, line.session.confirmed());
         thread.attempt = join.attempt;
         if usage == Usage::Reserving && self.plan.slip != Some(Slip::OwnObjectsIgnored) {
-            thread.own_time = Some(times.add_own(&thread.machine.settings().names, life));
+            thread.own_time = Some(times.add_own(&thread.machine.settings().names, needed));
         }
         // The end of a connection that is open already may be on its way.
         thread.is_severed &= open.is_some();
