@@ -1,16 +1,6 @@
 namespace detail {
 inline namespace PORTALOCK_RELEASE {
 
-// The library of 0.6.0 lacks this function, and the system would end the process at the first call. A weak reference
-// is null there. A static library has it in one object with pl_lock_count_caller, so the linker does not leave it out.
-#ifdef __ELF__
-static bool ask_for_writer(const pl_lock *, std::int64_t) __attribute__((weakref("pl_lock_writer_waits")));
-inline bool can_ask_for_writer() noexcept { return ask_for_writer != nullptr; }
-#else
-inline constexpr auto ask_for_writer = pl_lock_writer_waits;
-inline bool can_ask_for_writer() noexcept { return true; }
-#endif
-
 template <auto Free> struct deleter {
     template <class Handle> void operator()(Handle *handle) const noexcept { Free(handle); }
 };

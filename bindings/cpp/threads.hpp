@@ -586,12 +586,10 @@ private:
             // Otherwise each grant would serve only one reader, as long as writers keep coming.
             if (mine.begun_before != begun_)
                 return true;
-            if (!can_ask_for_writer())
-                return mine.timeout_ms == 0;
             const steady::time_point latest = steady::now() + join_patience;
             const std::int64_t patience_ms = to_ms(std::min(deadline.value_or(latest), latest) - steady::now());
             guard.unlock();
-            const bool writer_waits = ask_for_writer(handle(), patience_ms);
+            const bool writer_waits = pl_lock_writer_waits(handle(), patience_ms);
             guard.lock();
             if (!writer_waits && can_join())
                 return true;

@@ -326,3 +326,24 @@ func TestWithLockLeavesTheHoldAfterItsLossAlone(t *testing.T) {
 	must(t, mutex.Verify(background))
 	must(t, mutex.Unlock())
 }
+
+func TestWithLockKeepsOthersOutAfterARestart(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	var rival *Mutex
+	err := s.client(t).WithLock(background, "covered", func(ctx context.Context) error {
+		s.kill()
+		must(t, s.run())
+		closes(t, "the context", ctx.Done())
+		eventually(t, "the cover", func() bool { return s.members(t, "covered") == 1 })
+		rival = named(t, s.client(t), "covered")
+		if got, err := rival.TryLock(background); got || err != nil {
+			t.Error(got, err)
+		}
+		return nil
+	})
+	if !errors.Is(err, ErrLost) {
+		t.Fatal(err)
+	}
+	must(t, rival.Lock(background))
+}

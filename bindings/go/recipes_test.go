@@ -110,7 +110,7 @@ func TestALockSetIsListedAndLostAsAWhole(t *testing.T) {
 	set, err := client.NewLockSet([]SetEntry{{"b", ModeShared}, {Name: "a"}}, WithFencing(), WithLabel("set"))
 	must(t, err)
 	must(t, set.Lock(background))
-	if token, err := set.FencingTokenOf("a"); token != 1 {
+	if token, err := set.FencingTokenOf("a"); token == 0 {
 		t.Fatal(token, err)
 	}
 	locks, err := client.List(background, "*")

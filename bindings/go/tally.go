@@ -1,16 +1,6 @@
 package portalock
 
-/*
-#include <portalock.h>
-
-// The function is declared weak, because C libraries before 0.8.0 lack it. It only changes statistics, so the
-// package works without it.
-__attribute__((weak)) void pl_lock_count_deadline(struct pl_lock *lock, int64_t left_us);
-
-static void count_deadline(pl_lock *lock, int64_t left_us) {
-	if (pl_lock_count_deadline) pl_lock_count_deadline(lock, left_us);
-}
-*/
+// #include <portalock.h>
 import "C"
 
 import (
@@ -50,7 +40,7 @@ func (t tally) endsAtOnce(status Status) {
 // would otherwise count as failed.
 func (t tally) expects(deadline time.Time) {
 	if !deadline.IsZero() {
-		C.count_deadline(t.handle, C.int64_t(time.Until(deadline).Microseconds()))
+		C.pl_lock_count_deadline(t.handle, C.int64_t(time.Until(deadline).Microseconds()))
 	}
 }
 

@@ -46,8 +46,9 @@ fn common(seen: &ServerInfo) -> Vec<Finding> {
         Err(words) => found.push(Finding::unclear(
             "INFO",
             format!("cannot read INFO: {words}"),
-            "a full server refuses new clients, and clients lose locks if the server stalls during a fork",
-            "allow +info, or read INFO clients and INFO stats as another user",
+            "clients of this user may not notice a restart, so two of them can then hold a lock; and portalock doctor cannot \
+             see whether the server is full, or stalls during a fork",
+            "allow +info",
         )),
     }
     match &seen.config {

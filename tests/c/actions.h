@@ -289,6 +289,7 @@ static void use_hold(uint64_t *dice)
     uint64_t token;
     if (below(dice, 2))
         ONE_OF(ACQUIRE, pl_hold_acquire(lock, (pl_mode)below(dice, 3), soon(dice), &hold, &error));
+    pl_hold_cover(lock, hold);
     CHECK(!pl_hold_is_held(lock, 0));
     CHECK(!pl_hold_reached_limit(lock, hold)); /* No limit here is shorter than an hour. */
     ONE_OF(RELEASE, pl_hold_fencing_token(lock, hold, &token, &error));

@@ -27,7 +27,7 @@ struct State {
 
 #[derive(Default)]
 struct Entry {
-    /// The name of its connection, while it holds the lock and knows of no loss.
+    /// The name of its connection, while it works under the lock.
     inside: Option<String>,
     token: u64,
     /// When its latest acquire began.
@@ -215,6 +215,7 @@ impl State {
             ["write", token] => self.write(number, token.parse().unwrap()),
             ["leave"] => self.entry(number).inside = None,
             ["lost"] => self.lost(number),
+            ["lost", "stopping"] => self.report.losses += 1,
             ["released", "lost"] => self.report.released_lost += 1,
             ["failed", status] => {
                 *self.report.failed.entry((*status).to_owned()).or_default() += 1;

@@ -1,5 +1,5 @@
-//! Restarts and failovers under contenders with `reconnect`. The checker learns of no fault, so it
-//! excuses no overlap.
+//! Restarts and failovers under contenders with default options, and with `reconnect`. The checker
+//! learns of no fault, so it excuses no overlap.
 
 mod servers;
 
@@ -16,8 +16,9 @@ use crate::support::cut_off::SESSION_TIMEOUT;
 use crate::support::dice::Dice;
 use crate::support::sentinel::{Estate, MASTER};
 use crate::support::{Server, wait_until};
+use crate::worker::Kind;
 use crate::{number, worker};
-use servers::{Servers, WithMaxPause};
+use servers::{Fault, Servers, WithMaxPause};
 
 const CONTENDERS: usize = 20;
 /// How many sections there are at least after a fault, and again before the next one.
@@ -32,6 +33,21 @@ const OF_NODES: [(&str, &str); 2] =
     [("cluster-node-timeout", "15000"), ("cluster-replica-validity-factor", "10")];
 const OF_SENTINELS: [(&str, &str); 2] =
     [("down-after-milliseconds", "30000"), ("failover-timeout", "180000")];
+
+#[test]
+#[ignore = "takes ten minutes: ./dev soak chaos"]
+fn holders_with_default_options_never_overlap_in_restarts_and_failovers() {
+    let each = number("PORTALOCK_CHAOS_FAILOVERS", 102).div_ceil(3);
+    let mut dice = Dice::new();
+    let [first, second, third] = [1, 2, 3].map(|number| dice.child(number));
+    thread::scope(|scope| {
+        scope.spawn(|| run_defaults("one server", Server::with(&[]), each, first));
+        scope.spawn(|| {
+            run_defaults("sentinels", Estate::start().with_one_candidate(), each, second)
+        });
+        scope.spawn(|| run_defaults("a cluster", Cluster::start(), each, third));
+    });
+}
 
 #[test]
 #[ignore = "takes twelve minutes: ./dev soak chaos"]
@@ -80,6 +96,21 @@ fn holders_with_max_pause_never_overlap_in_failovers() {
     run("sentinels with max_pause=8", servers, session, faults, Dice::new());
 }
 
+/// Each fault meets a holder, which then loses the lock and works on.
+fn run_defaults(title: &str, mut servers: impl Servers, faults: u64, mut dice: Dice) {
+    let title = &format!("{title} with default options");
+    let contenders = Contenders::start(&servers.url(), Kind::Default, &mut dice);
+    let checker = &contenders.checker;
+    for _ in 0..faults {
+        let fault = contenders.prepare(title, &mut servers, &mut dice);
+        let token = checker.staying_holder();
+        servers.inject(fault, &mut dice);
+        contenders.expect(title, "the holder goes on", || checker.staying_holder() != token);
+        contenders.set_staying(false);
+    }
+    contenders.judge(title, "");
+}
+
 /// Returns how many holds were lost although there was a new master before their deadline.
 fn run(
     title: &str,
@@ -88,20 +119,14 @@ fn run(
     faults: u64,
     mut dice: Dice,
 ) -> u64 {
-    let contenders = Contenders::start(&servers.url(), &mut dice);
+    let contenders = Contenders::start(&servers.url(), Kind::Reconnecting, &mut dice);
     let checker = &contenders.checker;
     let (mut kept, mut lost, mut needless, mut released) = (0, 0, 0, 0);
     for _ in 0..faults {
-        contenders.await_sections(title);
-        let fault = servers.prepare(&mut dice);
-        // A replica that lags misses these.
-        contenders.await_sections(title);
-        contenders.set_staying(true);
-        contenders.expect(title, "no holder stays", || checker.staying_holder().is_some());
+        let fault = contenders.prepare(title, &mut servers, &mut dice);
         let token = checker.staying_holder();
         // The fault meets any moment between two renewals.
         thread::sleep(Duration::from_millis(dice.below(session.as_millis() as u64 / 4)));
-        checker.count(fault.words());
         if dice.one_in(4) {
             let after = Duration::from_millis(dice.below(300));
             thread::scope(|scope| {
@@ -130,16 +155,10 @@ fn run(
             contenders.set_staying(false);
         }
     }
-    checker.expect_more();
-    contenders
-        .expect(title, "a process gets the lock no more", || checker.has_everyone_been_served());
-    let report = checker.report();
-    println!(
-        "{title}, {CONTENDERS} processes\n{report}\
-         holds that met a fault        {kept} kept, {lost} lost ({needless} in time), {released} released meanwhile\n"
+    let holds = format!(
+        "holds that met a fault        {kept} kept, {lost} lost ({needless} in time), {released} released meanwhile\n"
     );
-    assert!(report.unexcused == 0 && report.excused.is_empty(), "{title}: two holders");
-    assert_eq!(report.low_tokens, 0, "{title}: tokens do not rise");
+    contenders.judge(title, &holds);
     assert!(kept >= lost, "{title}: most holds are lost");
     needless
 }
@@ -151,12 +170,35 @@ struct Contenders {
 }
 
 impl Contenders {
-    fn start(url: &str, dice: &mut Dice) -> Self {
+    fn start(url: &str, kind: Kind, dice: &mut Dice) -> Self {
         let (checker, dir) = (Arc::<Checker>::default(), TempDir::new().unwrap());
         let socket = dir.path().join("checker.sock");
         checker.listen(&socket);
-        let spawn = |number| worker::spawn(number, url, &socket, dice.below(1 << 31), true);
+        let spawn = |number| worker::spawn(number, url, &socket, dice.below(1 << 31), kind);
         Self { checker, workers: (0..CONTENDERS).map(spawn).collect(), _dir: dir }
+    }
+
+    /// Chooses the next fault, and returns once a holder stays for it.
+    fn prepare(&self, title: &str, servers: &mut impl Servers, dice: &mut Dice) -> Fault {
+        self.await_sections(title);
+        let fault = servers.prepare(dice);
+        // A replica that lags misses these.
+        self.await_sections(title);
+        self.set_staying(true);
+        self.expect(title, "no holder stays", || self.checker.staying_holder().is_some());
+        self.checker.count(fault.words());
+        fault
+    }
+
+    /// Prints the report with `more` lines, and checks it.
+    fn judge(&self, title: &str, more: &str) {
+        self.checker.expect_more();
+        let are_served = || self.checker.has_everyone_been_served();
+        self.expect(title, "a process gets the lock no more", are_served);
+        let report = self.checker.report();
+        println!("{title}, {CONTENDERS} processes\n{report}{more}");
+        assert!(report.unexcused == 0 && report.excused.is_empty(), "{title}: two holders");
+        assert_eq!(report.low_tokens, 0, "{title}: tokens do not rise");
     }
 
     fn set_staying(&self, stays: bool) {

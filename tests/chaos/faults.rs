@@ -8,7 +8,7 @@ use crate::checker::Checker;
 use crate::support::dice::Dice;
 use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::{Server, signal, wait_until};
-use crate::worker::{NAME, SESSION_TIMEOUT, spawn};
+use crate::worker::{Kind, NAME, SESSION_TIMEOUT, spawn};
 
 /// One third of the processes uses TCP, one third the unix socket, and one third these proxies.
 const PROXIES: usize = 2;
@@ -33,8 +33,7 @@ enum Repair {
 impl Chaos {
     /// Starts the server and this many processes.
     pub fn start(checker: &Arc<Checker>, processes: usize) -> Self {
-        // The fencing counter has to survive a restart of the server.
-        let server = Server::with(&[("appendonly", "yes"), ("appendfsync", "always")]);
+        let server = Server::with(&[]);
         checker.listen(&server.dir().join("checker.sock"));
         let proxies = (0..PROXIES).map(|_| Proxy::before(server.port())).collect();
         let dice = Dice::new();
@@ -64,7 +63,7 @@ impl Chaos {
             _ => self.server.tcp_url(),
         };
         let seed = self.dice.below(1 << 31);
-        spawn(number, &url, &self.server.dir().join("checker.sock"), seed, false)
+        spawn(number, &url, &self.server.dir().join("checker.sock"), seed, Kind::Hasty)
     }
 
     /// Silences the path of a holder until it is reaped, without another fault that could excuse an

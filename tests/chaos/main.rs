@@ -4,12 +4,12 @@
 //!
 //! * `PORTALOCK_CHAOS_SECONDS`: how long faults are injected (default 20).
 //! * `PORTALOCK_CHAOS_PROCESSES`: how many processes contend (default 12).
-//! * `PORTALOCK_CHAOS_FAILOVERS`: how many failovers and restarts the test of `reconnect` makes
-//!   (default 102).
-//! * `PORTALOCK_CHAOS_SLOW_FAILOVERS`: how many it makes with the default settings of Sentinel and
-//!   Cluster (default 12).
-//! * `PORTALOCK_CHAOS_MAX_PAUSE_FAILOVERS`: how many it makes with `max_pause` in the URL (default
-//!   16).
+//! * `PORTALOCK_CHAOS_FAILOVERS`: how many failovers and restarts there are with default options,
+//!   and again with `reconnect` (default 102).
+//! * `PORTALOCK_CHAOS_SLOW_FAILOVERS`: how many there are with the default settings of Sentinel
+//!   and Cluster (default 12).
+//! * `PORTALOCK_CHAOS_MAX_PAUSE_FAILOVERS`: how many there are with `max_pause` in the URL
+//!   (default 16).
 //! * `PORTALOCK_SEED`: repeats the choice of faults of an earlier run. Their effects depend on the
 //!   machine.
 //! * `PORTALOCK_SERVER`: another server program.
@@ -20,8 +20,7 @@
 //! * [`checker`]: checks that no two hold the lock at the same time without a reason.
 //! * [`excuses`]: says which faults are such a reason.
 //! * [`faults`]: injects the faults.
-//! * [`failovers`]: replaces the master under processes with `reconnect`. Only `./dev soak chaos`
-//!   runs it.
+//! * [`failovers`]: replaces the master again and again. Only `./dev soak chaos` runs it.
 
 #[path = "../support/mod.rs"]
 mod support;

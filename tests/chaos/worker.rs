@@ -17,15 +17,33 @@ pub const NAME: &str = "chaos";
 /// Short, so that many faults outlast it.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts a worker with this number. With `reconnect` it has the default times, and every second
-/// worker has a shared connection.
-pub fn spawn(number: usize, url: &str, checker: &Path, seed: u64, reconnect: bool) -> Child {
+/// How long a worker with default options works on after a loss. That is within its grace.
+const STOPPING: Duration = Duration::from_millis(400);
+/// The same for one with a `Hold`. That is longer than the recovery pause.
+const STOPPING_UNDER_COVER: Duration = Duration::from_secs(6);
+
+/// The options of a worker, besides fencing. With the default times, every second worker has a
+/// shared connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// It has a short session timeout, and stops at once after a loss.
+    Hasty,
+    /// It has `reconnect`, and stops at once after a loss.
+    Reconnecting,
+    /// It has default options, and works on after a loss. Every third one uses a `Hold`.
+    Default,
+}
+
+const KINDS: [Kind; 3] = [Kind::Hasty, Kind::Reconnecting, Kind::Default];
+
+/// Starts a worker with this number.
+pub fn spawn(number: usize, url: &str, checker: &Path, seed: u64, kind: Kind) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
         .args(crate::support::worker::ENTRY)
         .env(
             "PORTALOCK_CHAOS_WORKER",
-            format!("{number}\n{url}\n{}\n{seed}\n{reconnect}", checker.display()),
+            format!("{number}\n{url}\n{}\n{seed}\n{}", checker.display(), kind as usize),
         )
         .stdin(Stdio::null())
         .stdout(Stdio::null());
@@ -39,26 +57,31 @@ pub fn serve() {
         return;
     };
     let words: Vec<_> = job.split('\n').collect();
-    let [number, url, checker, seed, reconnect] = words[..] else { panic!("{words:?}") };
+    let [number, url, checker, seed, kind] = words[..] else { panic!("{words:?}") };
+    let (number, kind) = (number.parse::<usize>().unwrap(), KINDS[kind.parse::<usize>().unwrap()]);
     let checker = Arc::new(Connection::new(UnixStream::connect(checker).unwrap()));
     assert!(checker.ask(&format!("here {number}")));
     let (mut client, mut options) = (ClientOptions::new(), LockOptions::new());
-    if reconnect.parse().unwrap() {
-        client.shared_connection(number.parse::<usize>().unwrap() % 2 == 1);
-        options.reconnect(true).fencing_clock(true);
-    } else {
-        options.fencing(true).session_timeout(SESSION_TIMEOUT).unwrap();
+    client.shared_connection(kind != Kind::Hasty && number % 2 == 1);
+    options.fencing(true).reconnect(kind == Kind::Reconnecting);
+    if kind == Kind::Hasty {
+        options.session_timeout(SESSION_TIMEOUT).unwrap();
         // A waiter that went by its own time would reap long before the deadline of the holder.
         options.unavailable_timeout(SESSION_TIMEOUT / 4).unwrap();
     }
     let lock = Client::new(url, client).unwrap().lock(NAME, options).unwrap();
     let told = checker.clone();
     lock.on_lost(Some(Box::new(move |_| {
-        told.ask("lost");
+        told.ask(if kind == Kind::Default { "lost stopping" } else { "lost" });
     })));
+    let stopping = match kind {
+        Kind::Default if number % 3 == 0 => STOPPING_UNDER_COVER,
+        Kind::Default => STOPPING,
+        _ => Duration::ZERO,
+    };
     let mut dice = Dice::with_seed(seed.parse().unwrap());
     while checker.ask("more?") {
-        run_section(&lock, &checker, &mut dice);
+        run_section(&lock, stopping, &checker, &mut dice);
     }
 }
 
@@ -83,17 +106,25 @@ impl Connection {
     }
 }
 
-fn run_section(lock: &Lock, checker: &Connection, dice: &mut Dice) {
+fn run_section(lock: &Lock, stopping: Duration, checker: &Connection, dice: &mut Dice) {
     let wait = match dice.below(4) {
         0 => Wait::For(Duration::from_millis(50 + dice.below(2_000))),
         _ => Wait::For(Duration::from_secs(30)),
     };
     let begun = Instant::now();
-    if let Err(error) = lock.acquire(wait) {
-        checker.ask(&format!("failed {:?}", error.status()));
-        // Paces the attempts during a fault.
-        return std::thread::sleep(Duration::from_millis(dice.below(50)));
-    }
+    let granted = if stopping == STOPPING_UNDER_COVER {
+        lock.hold(wait).map(Some)
+    } else {
+        lock.acquire(wait).map(|()| None)
+    };
+    let _cover = match granted {
+        Ok(hold) => hold,
+        Err(error) => {
+            checker.ask(&format!("failed {:?}", error.status()));
+            // Paces the attempts during a fault.
+            return std::thread::sleep(Duration::from_millis(dice.below(50)));
+        }
+    };
     let Some(token) = lock.fencing_token() else {
         // The lock was lost at once. A grant without a token would still be held.
         let lost = lock.release().map_err(|error| error.status());
@@ -112,6 +143,9 @@ fn run_section(lock: &Lock, checker: &Connection, dice: &mut Dice) {
     }
     while checker.ask("stay?") && lock.is_held() {
         std::thread::sleep(Duration::from_millis(10));
+    }
+    if !lock.is_held() {
+        std::thread::sleep(stopping);
     }
     checker.ask("leave");
     if lock.release().is_err() {

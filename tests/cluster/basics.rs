@@ -220,7 +220,6 @@ fn the_documented_rule_is_enough_and_missing_parts_are_named() {
     assert!(error.message().contains("+cluster|slots"), "{error}");
 }
 
-/// The rule of 0.2.0 is that of the test above.
 #[test]
 fn the_rule_of_the_first_release_and_that_of_the_page_work() {
     needs!(ShardedPubsub);
@@ -233,7 +232,7 @@ fn the_rule_of_the_first_release_and_that_of_the_page_work() {
         for node in &cluster.nodes {
             node.run::<()>(&rule.split(' ').collect::<Vec<_>>());
         }
-        let [holder, next] = [(); 2].map(|()| fenced_lock(&client(&url), "jobs"));
+        let [holder, next] = [(); 2].map(|()| lone_lock(&url, "jobs"));
         holder.acquire(wait(LONG)).unwrap();
         holder.verify(LONG).unwrap();
         assert_eq!(next.try_acquire().unwrap_err().status(), Status::Locked);

@@ -1,7 +1,6 @@
 //! Locks whose slot gets another master.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,9 +10,9 @@ use portalock::{Lock, LockOptions, Loss, LossReason, Mode, Status, Wait};
 
 use crate::support::cluster::{Cluster, is_up};
 use crate::support::crowd::Crowd;
-use crate::support::locks::unchecked_lock;
-use crate::support::wait_until;
+use crate::support::locks::seldom_checked_lock;
 use crate::support::worker::Worker;
+use crate::support::{SetAtEnd, wait_until};
 use crate::{LONG, client, fenced_lock, lone_lock, wait, watch};
 
 /// A held lock with a fencing token, the losses that its callback reports, the token, and a waiter.
@@ -165,7 +164,7 @@ fn a_master_without_a_majority_ends_its_locks() {
     let holder = client(&cluster.url()).lock(&name, options).unwrap();
     let losses = watch(&holder);
     holder.acquire(wait(LONG)).unwrap();
-    let unchecked = unchecked_lock(&client(&cluster.url()), &cluster.name_at(0, "unchecked"));
+    let unchecked = seldom_checked_lock(&client(&cluster.url()), &cluster.name_at(0, "unchecked"));
     unchecked.acquire(wait(LONG)).unwrap();
 
     for node in &cluster.nodes[1..6] {
@@ -207,35 +206,34 @@ fn acquires_succeed_while_their_slot_moves() {
     let cluster = Cluster::start();
     let name = cluster.name_at(0, "jobs");
     let over = AtomicBool::new(false);
+    let rounds = AtomicU32::new(0);
+    // Each move causes a pause of this length.
+    let mut options = LockOptions::new();
+    options.session_timeout(Duration::from_millis(300)).unwrap().grace(Duration::ZERO).unwrap();
     let work = || {
-        let lock = lone_lock(&cluster.url(), &name);
-        let mut rounds = 0;
+        let lock = client(&cluster.url()).lock(&name, options.clone()).unwrap();
         while !over.load(Ordering::Relaxed) {
             lock.acquire(wait(LONG)).unwrap();
             // The next acquire uses the same connection, while the leave is not confirmed.
             let released = lock.release();
             assert!(released.is_ok() || !lock.is_held());
-            rounds += 1;
+            rounds.fetch_add(1, Ordering::Relaxed);
         }
-        rounds
     };
-    let rounds: Vec<u32> = thread::scope(|scope| {
-        let workers: Vec<_> = (0..2).map(|_| scope.spawn(work)).collect();
-        let moves = catch_unwind(AssertUnwindSafe(|| {
-            for turn in 0..30 {
-                let (from, to) = (turn % 2, (turn + 1) % 2);
-                cluster.move_slot(&name, from, to);
-                // Paces the moves, so that acquires also succeed between them.
-                thread::sleep(Duration::from_millis(50));
-            }
-        }));
-        over.store(true, Ordering::Relaxed);
-        let rounds = workers.into_iter().map(|work| work.join().unwrap()).collect();
-        moves.unwrap();
-        rounds
+    thread::scope(|scope| {
+        let _over = SetAtEnd(&over);
+        for _ in 0..2 {
+            scope.spawn(work);
+        }
+        for turn in 0..30 {
+            cluster.move_slot(&name, turn % 2, (turn + 1) % 2);
+            let enough = rounds.load(Ordering::Relaxed) + 10;
+            assert!(
+                wait_until(LONG, || rounds.load(Ordering::Relaxed) >= enough),
+                "too few rounds"
+            );
+        }
     });
-    println!("{rounds:?} rounds");
-    assert!(rounds.iter().sum::<u32>() > 100, "too few rounds");
 }
 
 /// The counter of tickets leaves the node before the locks do.

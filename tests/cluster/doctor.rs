@@ -101,7 +101,7 @@ fn nodes_with_different_settings_are_named() {
     assert_eq!(problems(&url, Some("jobs{1}")), []);
     let severity = |rule: &str| match rule {
         "+client|setname" | "+client|list" | "+client|kill" | "+eval" | "+incr" | "+expire"
-        | "+cluster|slots" | "+cluster|info" => Severity::Warning,
+        | "+time" | "+get" | "+set" | "+cluster|slots" | "+cluster|info" => Severity::Warning,
         _ => Severity::Danger,
     };
     // A user without these locks as in 0.1.0, so they are a problem only with `--reconnect`.

@@ -2,32 +2,19 @@
 
 use std::time::Duration;
 
-use portalock::LockOptions;
+use portalock::Status;
 
 use crate::support::cluster::Cluster;
-use crate::support::overlap::{Change, Hold, Trial};
-
-/// The interval of the health checks, and also their deadline.
-const EVERY: Duration = Duration::from_millis(500);
-/// How long a lock may outlive its master: one interval and one deadline, doubled for a slow
-/// machine.
-const OVERLAP: Duration = Duration::from_secs(2);
+use crate::support::locks::await_cover;
+use crate::support::overlap::Trial;
+use crate::support::recipes::{GRACE, set};
+use crate::{LONG, client, lone_lock, wait};
 
 #[test]
-fn two_holders_overlap_no_longer_than_documented() {
+fn two_holders_never_overlap() {
     needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = cluster.name_at(0, "jobs}");
-    let mut options = LockOptions::new();
-    options.fencing(true).health_check_interval(EVERY).unwrap();
-    let trial = Trial {
-        url: &cluster.url(),
-        name: &name,
-        options,
-        held: Duration::from_millis(60),
-        overlap: OVERLAP,
-        rest: Duration::from_millis(300),
-    };
     // Each way in which the master of a slot can change.
     let manual_failover = || {
         cluster.nodes[3].run::<String>(&["CLUSTER", "FAILOVER"]);
@@ -39,26 +26,26 @@ fn two_holders_overlap_no_longer_than_documented() {
         cluster.await_master(4, &[0, 2, 3, 4, 5]);
         cluster.nodes[1].cont();
     };
-    let (holds, changes) = trial.run(&[&manual_failover, &move_slot_away, &master_stops], || ());
-    trial.judge(&holds, &changes);
-    // Only the last kind of change can lose writes of the old master.
-    check_tokens(&holds, &changes[2..]);
+    let trial = Trial { url: &cluster.url(), name: &name };
+    trial.run(&[&manual_failover, &move_slot_away, &master_stops], || ());
 }
 
-/// Tokens rise from hold to hold. The exception is a failover: the replica may not have heard of
-/// the last grants, and then gives their tokens again.
-fn check_tokens(holds: &[Hold], forgetful: &[Change]) {
-    let mut highest = 0;
-    let mut forgetful = forgetful.iter().peekable();
-    for hold in holds {
-        while forgetful.next_if(|change| change.from <= hold.from).is_some() {
-            println!("{highest} was the highest before a change that may forget grants");
-            highest = 0;
-        }
-        if let Some(token) = hold.token {
-            assert!(token > highest, "{hold:?} after {highest}");
-            highest = token;
-        }
+#[test]
+fn a_covered_set_keeps_its_locks_on_all_shards_until_its_release() {
+    needs!(ShardedPubsub);
+    let cluster = Cluster::start();
+    let (url, moved, stays) = (cluster.url(), cluster.name_at(0, "a"), cluster.name_at(1, "b"));
+    let both = set(&client(&url), &[&moved, &stays]);
+    let hold = both.hold(wait(LONG)).unwrap();
+    cluster.move_slot(&moved, 0, 2);
+    await_cover(&url, &moved);
+    let rivals = [&stays, &moved].map(|name| lone_lock(&url, name));
+    for rival in &rivals {
+        let error = rival.acquire(wait(GRACE + Duration::from_secs(1))).unwrap_err();
+        assert_eq!(error.status(), Status::Timeout);
     }
-    println!("{highest} was the highest in the end");
+    assert_eq!(hold.release().unwrap_err().status(), Status::Lost);
+    for rival in &rivals {
+        rival.acquire(wait(LONG)).unwrap();
+    }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use portalock::{LockOptions, Status};
 
 use crate::support::cluster::Cluster;
-use crate::support::locks::{patient_lock, sharing_client, spawn_waiter};
+use crate::support::locks::{sharing_client, spawn_waiter};
 use crate::support::proxy::{Piece, Proxy};
 use crate::support::wait_until;
 use crate::{LONG, client, lock, wait};
@@ -37,7 +37,10 @@ fn a_waiter_follows_its_slot_if_a_count_of_zero_overtakes_the_notice_of_the_move
             (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let (moving, counted) = (is_moving.clone(), has_counted.clone());
         // The holder connects before the node announces the proxy.
-        let holder = patient_lock(&cluster.url(), &name);
+        let mut options = LockOptions::new();
+        // The move causes a pause of this length.
+        options.session_timeout(LONG / 4).unwrap();
+        let holder = client(&cluster.url()).lock(&name, options.clone()).unwrap();
         holder.acquire(wait(LONG)).unwrap();
         let (_proxy, url) = behind_proxy(&cluster, move |piece| {
             if !piece.is_reply() || !moving.load(SeqCst) {
@@ -52,8 +55,6 @@ fn a_waiter_follows_its_slot_if_a_count_of_zero_overtakes_the_notice_of_the_move
             }
         });
         let client = client_of(&url);
-        let mut options = LockOptions::new();
-        options.session_timeout(10 * LONG).unwrap();
         let bystander = client.lock(&cluster.name_at(0, "stays"), options.clone()).unwrap();
         bystander.acquire(wait(LONG)).unwrap();
         let waiter = client.lock(&name, options).unwrap();

@@ -210,8 +210,10 @@ fn a_refused_acquire_in_a_failed_cluster_costs_no_other_lock() {
     needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let client = sharing_client(&cluster.url());
-    let locks = held_at(&cluster, &client, 1, &checked_every(Duration::from_secs(600)));
-    let late = lock(&client, &cluster.name_at(1, "late"));
+    let mut options = checked_every(Duration::ZERO);
+    options.session_timeout(LONG * 100).unwrap();
+    let locks = held_at(&cluster, &client, 1, &options);
+    let late = client.lock(&cluster.name_at(1, "late"), options).unwrap();
     for at in [0, 3] {
         cluster.nodes[at].stop();
     }
@@ -340,7 +342,8 @@ fn a_refused_leave_costs_no_lock_of_another_slot() {
     let cluster = Cluster::with(&[("lua-time-limit", "50"), ("cluster-node-timeout", "60000")]);
     let (node, client) = (&cluster.nodes[0], sharing_client(&cluster.url()));
     let mut options = LockOptions::new();
-    options.session_timeout(LONG).unwrap();
+    // The move causes a pause of this length.
+    options.session_timeout(LONG / 4).unwrap();
     let locks = held_at(&cluster, &client, 0, &options);
 
     let mut connection = node.connection();

@@ -54,11 +54,11 @@ fn a_change_of_slots_does_not_start_the_pause_again() {
         is_free_at_once(&url, name);
     }
 
-    // Also on a new connection, one claim is enough.
+    // Also on a new connection, one claim is enough. The other script draws the token.
     cluster.nodes[3].run::<()>(&["CONFIG", "RESETSTAT"]);
     is_free_at_once(&url, &unused);
     let counts = cluster.nodes[3].command_counts();
-    assert_eq!((counts["eval"], counts.get("evalsha")), (1, None), "{counts:?}");
+    assert_eq!((counts["eval"], counts.get("evalsha")), (2, None), "{counts:?}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use tempfile::NamedTempFile;
 use crate::orphans::child_of;
 use crate::portalock;
 use crate::process::{LONG, Running, await_end};
-use crate::support::locks::client;
+use crate::support::locks::{await_cover, client, lone_lock};
 use crate::support::reconnect::settled;
 use crate::support::{Server, field, is_alive, process_state, wait_until};
 
@@ -39,6 +39,44 @@ fn a_loss_ends_the_command() {
     assert_eq!((ended.code(), ended.out.as_str()), (75, "in\ntold\n"));
     assert!(ended.err.contains("\"x\" is lost: "), "{}", ended.err);
     assert!(ended.err.contains("portalock ends the command"), "{}", ended.err);
+}
+
+#[test]
+fn after_a_restart_others_stay_out_until_the_command_has_ended_unless_it_ignores_the_loss() {
+    let mut server = Server::start();
+    let (script, gate) = gated_script();
+    let [ignoring, covered] = ["ignore", "term"].map(|how| {
+        let words = ["run", "--on-lost", how, how, "-c", &script];
+        let running = portalock(&server).args(&words).start();
+        running.await_out("in");
+        running
+    });
+    server.restart();
+    covered.await_out("told");
+    await_cover(&server.url(), "term");
+    let try_lock = |name| portalock(&server).args(&["run", "-n", name, "true"]).code();
+    assert_eq!([try_lock("ignore"), try_lock("term")], [0, 1]);
+    drop(gate);
+    assert_eq!([ignoring.wait().code(), covered.wait().code(), try_lock("term")], [4, 75, 0]);
+}
+
+#[test]
+fn a_waiter_says_why_it_pauses_after_a_restart() {
+    let mut server = Server::start();
+    let holder = lone_lock(&server.url(), "x");
+    holder.try_acquire().unwrap();
+    let words = ["run", "--session-timeout=4s", "--grace=0.5s", "x", "true"];
+    let waiter = portalock(&server).args(&words).start();
+    server.await_waiters("x", 1);
+    server.restart();
+    let ended = waiter.wait();
+    assert_eq!(ended.code(), 0);
+    assert_eq!(
+        ended.err.matches("the recovery pause gives earlier holders").count(),
+        1,
+        "{ended:?}"
+    );
+    assert!(!ended.err.contains("evict") && !ended.err.contains("reconnect"), "{ended:?}");
 }
 
 #[test]

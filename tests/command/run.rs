@@ -143,7 +143,9 @@ fn the_command_gets_the_lock_name_and_token() {
     let shown = "echo \"$PORTALOCK_NAME/$PORTALOCK_FENCING_TOKEN\"";
     let ended = portalock(&server).args(&["run", "x y", "-c", shown]).run();
     assert_eq!(ended.out, "x y/\n");
-    for token in 1..4 {
+    let ahead_of_the_clock = 1_u64 << 60;
+    server.run::<()>(&["SET", "x y-fence", &ahead_of_the_clock.to_string()]);
+    for token in (ahead_of_the_clock + 1..).take(3) {
         let ended = portalock(&server).args(&["run", "--fence-env", "x y", "-c", shown]).run();
         assert_eq!(ended.out, format!("x y/{token}\n"));
     }

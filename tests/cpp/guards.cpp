@@ -68,7 +68,8 @@ static void a_guard_owns_its_grant(const portalock::client &client)
 {
     portalock::lock lock(client, "owned", patient()), rival(client, "owned", patient());
     hold_guard first(lock);
-    CHECK(first && first.is_held() && first.fencing_token() == 1);
+    CHECK(first && first.is_held());
+    const std::uint64_t token = first.fencing_token();
     first.check();
     std::error_code ec;
     CHECK(first.verify(60s, ec));
@@ -76,12 +77,12 @@ static void a_guard_owns_its_grant(const portalock::client &client)
 
     portalock::lock moved_lock = std::move(lock);
     hold_guard second = std::move(first);
-    CHECK(second.is_held() && second.fencing_token() == 1);
+    CHECK(second.is_held() && second.fencing_token() == token);
     second = hold_guard();
     CHECK(!second && !second.is_held() && !moved_lock.is_held());
     THROWS(not_held, second.fencing_token());
     THROWS(not_held, second.check());
-    CHECK(hold_guard(rival).fencing_token() > 1);
+    CHECK(hold_guard(rival).fencing_token() > token);
     CHECK(!rival.is_held());
 
     portalock::semaphore permits(client, "slots", 1, patient());
@@ -108,7 +109,7 @@ static void a_stop_leaves_the_guard_empty(const portalock::client &client)
     std::stop_source source;
     const std::stop_token token = source.get_token();
     hold_guard holder(lock, mode::exclusive, portalock::forever, token);
-    CHECK(holder.is_held() && holder.fencing_token() == 1 && holder.slots().empty());
+    CHECK(holder.is_held() && holder.fencing_token() > 0 && holder.slots().empty());
     THROWS(timeout, hold_guard(rival, mode::exclusive, 10ms, token));
     THROWS(invalid, hold_guard(empty, mode::exclusive, portalock::forever, token));
 

@@ -49,7 +49,7 @@ static void check_set(const portalock::client &client)
     options.fencing().label("set").grace(0s);
     portalock::lock_set set(client, {"set-a", {"set-b", portalock::mode::shared}}, options);
     set.lock();
-    CHECK(set.fencing_token_of("set-a") == 1U && !set.fencing_token_of("set-b"));
+    CHECK(set.fencing_token_of("set-a") > 0U && !set.fencing_token_of("set-b"));
     CHECK(!portalock::lock_set(client, {"set-b", "set-c"}).try_lock());
     const portalock::locks found = client.list("set-?", 10s);
     CHECK(found.size() == 2 && found[1].name() == "set-b");

@@ -176,12 +176,15 @@ fn fencing_tokens_rise_across_portalock_and_portalocker() {
     let server = Server::start();
     let mut theirs = V4_5_0.spawn(&server, NAME);
     let ours = fenced_lock(&client(&server.url_without_fallback()), NAME);
-    for round in 0..3u64 {
+    let mut latest = 0;
+    for _ in 0..3 {
         ours.acquire(portalock::Wait::Default).unwrap();
-        assert_eq!(ours.fencing_token(), Some(round * 2 + 1));
+        let token = ours.fencing_token().unwrap();
+        assert!(token > latest);
         ours.release_wait(LONG).unwrap();
         theirs.expect("x", "got x");
-        theirs.expect("token", &format!("token {}", round * 2 + 2));
+        latest = token + 1;
+        theirs.expect("token", &format!("token {latest}"));
         theirs.expect("r", "released");
     }
 }

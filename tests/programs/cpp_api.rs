@@ -75,6 +75,17 @@ fn after_a_loss_no_thread_waits_for_itself_and_dispatchers_recover() {
 }
 
 #[test]
+fn a_hold_that_has_to_be_unlocked_keeps_others_out_after_a_restart() {
+    let program = build(GCC, "c++17", STRICT, &["tests/cpp/covers.cpp"]);
+    let mut server = Server::start();
+    let mut talk = program.talk(&[&server.url()]);
+    talk.expect("restart");
+    server.restart();
+    talk.done();
+    talk.ends();
+}
+
+#[test]
 fn abandoning_respects_the_turns_of_threads() {
     run_program(GCC, "c++17", &[], "tests/cpp/abandon.cpp");
 }

@@ -31,6 +31,8 @@ mod recipes;
 #[cfg(feature = "all-tests")]
 mod reconnect;
 #[cfg(feature = "all-tests")]
+mod restarts;
+#[cfg(feature = "all-tests")]
 mod scale;
 #[cfg(feature = "all-tests")]
 mod servers;
@@ -40,7 +42,8 @@ use std::time::Duration;
 use portalock::{Error, Lock, LockOptions, Result, Status, Wait};
 
 use support::locks::{
-    client, come_in_order, fenced_lock, lock, lone_lock, lone_locks, sharing_client,
+    client, come_in_order, fenced_lock, lock, lone_lock, lone_locks, seldom_checked,
+    seldom_checked_lock, sharing_client,
 };
 
 /// Longer than any successful step takes.
@@ -96,17 +99,6 @@ fn status<T>(result: Result<T>) -> Status {
 /// When a waiter gets past a silent member with default options: after its session timeout and its
 /// grace. The manual allows 3 s more for a waiter that has never heard from that member.
 const PASSED: std::ops::Range<Duration> = ms(4_500)..ms(8_500);
-
-/// Returns options with which the first health check comes after 5 s at the earliest.
-fn seldom_checked() -> LockOptions {
-    let mut options = LockOptions::new();
-    options.session_timeout(ms(40_000)).unwrap();
-    options
-}
-
-fn seldom_checked_lock(client: &portalock::Client, name: &str) -> Lock {
-    client.lock(name, seldom_checked()).unwrap()
-}
 
 /// A lock with its own client, this health check interval in milliseconds, and a session timeout
 /// that outlasts a busy machine.

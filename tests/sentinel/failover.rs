@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use portalock::{LossReason, Status};
 
 use crate::support::features::known_rules;
-use crate::support::locks::{sharing_client, unchecked_lock};
+use crate::support::locks::{seldom_checked_lock, sharing_client};
 use crate::support::sentinel::{DOWN_AFTER, Estate};
 use crate::support::wait_until;
 use crate::support::worker::Worker;
@@ -51,7 +51,7 @@ fn after_a_master_dies_locks_move_to_the_new_one() {
 #[test]
 fn a_stopped_master_that_comes_back_holds_no_locks() {
     let estate = Estate::start();
-    let holder = unchecked_lock(&client(&estate.url()), "jobs");
+    let holder = seldom_checked_lock(&client(&estate.url()), "jobs");
     let losses = watch(&holder);
     holder.acquire(wait(LONG)).unwrap();
     estate.servers[0].stop();
@@ -61,7 +61,7 @@ fn a_stopped_master_that_comes_back_holds_no_locks() {
     let granted = Instant::now();
     println!("the next holder after {:?}", granted - stopped);
     assert_eq!(estate.servers[1].members("jobs"), 1);
-    // Without health checks, only the sentinels can report the loss.
+    // With such a long session, only the sentinels can report the loss.
     let (at, loss) = losses.recv_timeout(OVERLAP).expect("no loss was reported");
     println!("lost {:?} after the change: {}", at.saturating_duration_since(granted), loss.message);
     assert_eq!(loss.reason, LossReason::Demoted);
@@ -70,7 +70,8 @@ fn a_stopped_master_that_comes_back_holds_no_locks() {
     // The return of the old master must change nothing.
     thread::sleep(Duration::from_millis(500));
     assert!(!holder.is_held() && next.is_held());
-    assert_eq!(holder.try_acquire().unwrap_err().status(), Status::Locked);
+    let late = lone_lock(&estate.url(), "jobs");
+    assert_eq!(late.try_acquire().unwrap_err().status(), Status::Locked);
 }
 
 #[test]

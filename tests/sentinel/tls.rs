@@ -7,7 +7,7 @@ use portalock::{Client, ClientOptions, LossReason, Severity, Status};
 
 use crate::failover::OVERLAP;
 use crate::finding::subscribers;
-use crate::support::locks::unchecked_lock;
+use crate::support::locks::seldom_checked_lock;
 use crate::support::proxy::Proxy;
 use crate::support::sentinel::Estate;
 use crate::support::tls::{self, Authority};
@@ -99,7 +99,7 @@ fn sentinels_announce_a_new_master_over_tls() {
     let authority = Authority::new();
     let mut estate = Estate::secure(&authority);
     let [one, two] = [(); 2].map(|()| trusting(&estate.url(), &authority));
-    let [holder, next] = [unchecked_lock(&one, "jobs"), lock(&two, "jobs")];
+    let [holder, next] = [seldom_checked_lock(&one, "jobs"), lock(&two, "jobs")];
     let losses = watch(&holder);
     holder.acquire(wait(LONG)).unwrap();
     estate.sentinels[0].kill();

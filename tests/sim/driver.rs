@@ -96,6 +96,10 @@ pub trait Driver {
                     self.stop_resolving(actor);
                     Input::Woken
                 }
+                Action::GiveBack(line) => {
+                    self.give_back(actor, line);
+                    Input::Woken
+                }
                 Action::Discard(line) => {
                     self.discard(actor, line);
                     Input::Woken

@@ -128,7 +128,7 @@ fn a_visitor_keeps_its_place_while_the_line_moves() {
 }
 
 /// In this seed a waiter rejoins with a higher id, while the next one comes from the line.
-const REJOIN_SEED: u64 = 126;
+const REJOIN_SEED: u64 = 2572;
 
 #[test]
 fn a_waiter_that_rejoins_keeps_its_place() {

@@ -100,6 +100,8 @@ pub struct Node {
     pub shift: Option<Shift>,
     /// Whether it tells only a run id, as some providers do.
     pub hides_replication_id: bool,
+    /// Whether its user lacks `+info`.
+    pub refuses_info: bool,
     pub order: Option<CommandOrder>,
     pub refusals: Refusals,
     pub refuses_claims: bool,
@@ -270,6 +272,7 @@ impl Node {
                 Some(("reserve", _)) => self.refuses_claims && words[0] == b"EVALSHA",
                 _ => false,
             },
+            b"INFO" => self.refuses_info,
             b"PUBLISH" => self.refuses_message_of.take_if(|of| *of == conn).is_some(),
             _ => false,
         }

@@ -48,9 +48,10 @@ fn a_stall_before_a_write_does_not_count_against_the_server() {
         let Outcome { violation, stats, .. } = stall_of_a_lone_process(seed, None);
         assert_eq!((violation, stats.losses, stats.failures), (None, 0, 0), "seed {seed}");
     }
-    let losses =
-        |seed| stall_of_a_lone_process(seed, Some(Mutant::BlameServerForStall)).stats.losses;
-    assert!((1..=share_of(SEEDS)).any(|seed| losses(seed) > 0));
+    // A holder has only its deadline, so the mutant shows in the connections that it gives up.
+    let opened = |seed, mutant| stall_of_a_lone_process(seed, mutant).stats.connections;
+    let is_shown = |seed| opened(seed, Some(Mutant::BlameServerForStall)) > opened(seed, None);
+    assert!((1..=SEEDS).any(is_shown));
 }
 
 #[test]

@@ -45,12 +45,15 @@ pub fn fenced_lock(client: &Client, name: &str) -> Lock {
     client.lock(name, options).unwrap()
 }
 
-/// Returns a lock without health checks. With the default options, the first one can come after
-/// 1.25 s.
-pub fn unchecked_lock(client: &Client, name: &str) -> Lock {
+/// Returns options with which the first heartbeat comes after 5 s at the earliest.
+pub fn seldom_checked() -> LockOptions {
     let mut options = LockOptions::new();
-    options.health_check_interval(Duration::ZERO).unwrap();
-    client.lock(name, options).unwrap()
+    options.session_timeout(Duration::from_secs(40)).unwrap();
+    options
+}
+
+pub fn seldom_checked_lock(client: &Client, name: &str) -> Lock {
+    client.lock(name, seldom_checked()).unwrap()
 }
 
 /// Returns a lock with its own client, and so with its own connection.
@@ -88,6 +91,13 @@ pub fn census(url: &str, name: &str) -> (usize, usize) {
     let found = client(url).holders(name, LONG).unwrap();
     let held = found.iter().filter(|holder| holder.state == State::Held).count();
     (held, found.len() - held)
+}
+
+/// Waits until a lock has a holder again after its master was replaced.
+pub fn await_cover(url: &str, name: &str) {
+    let is_held = |holder: &portalock::Holder| holder.state == State::Held;
+    let is_covered = || client(url).holders(name, LONG).is_ok_and(|all| all.iter().any(is_held));
+    assert!(wait_until(LONG, is_covered), "nobody covers {name}");
 }
 
 /// Returns the findings of the doctor that are not fine.

@@ -47,7 +47,7 @@ pub mod worker;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tempfile::TempDir;
 
@@ -98,6 +98,10 @@ pub struct Server {
     password: Option<String>,
     /// The name of the broker in memory that is used instead of a server.
     in_memory: Option<String>,
+    /// From when a client that connects no longer waits for the end of the server's first half
+    /// second. The functions that return an address wait for this, so that the wait delays no
+    /// timed step and causes no second join. Servers that start together share it.
+    grants_from: SystemTime,
 }
 
 impl Server {
@@ -153,6 +157,7 @@ impl Server {
             before: before.iter().map(|word| (*word).to_owned()).collect(),
             password: password.map(|(_, value)| (*value).to_owned()),
             in_memory: None,
+            grants_from: UNIX_EPOCH,
         }
     }
 
@@ -165,6 +170,13 @@ impl Server {
             self.launch()
         };
         assert!((0..20).any(comes_up), "redis-server does not start, after 20 attempts");
+        // A client knows only the second in which the server has started.
+        let second = UNIX_EPOCH.elapsed().unwrap().as_secs();
+        self.grants_from = UNIX_EPOCH + Duration::from_secs(second) + Duration::from_millis(1_550);
+    }
+
+    fn await_grants(&self) {
+        std::thread::sleep(self.grants_from.duration_since(SystemTime::now()).unwrap_or_default());
     }
 
     /// Chooses new ports. Another process may have taken a port since it was chosen.
@@ -229,6 +241,7 @@ impl Server {
         if let Some(name) = &self.in_memory {
             return format!("memory://{name}");
         }
+        self.await_grants();
         format!("unix://{}{}", self.socket().display(), wanted_protocol())
     }
 
@@ -237,6 +250,7 @@ impl Server {
         if self.in_memory.is_some() {
             return self.url();
         }
+        self.await_grants();
         features::without_fallback(format!("unix://{}", self.socket().display()))
     }
 
@@ -247,12 +261,13 @@ impl Server {
 
     pub fn port(&self) -> u16 {
         self.must_be_a_process();
+        self.await_grants();
         self.port
     }
 
     /// Returns the TLS port if there is one, and otherwise the TCP port.
     pub fn open_port(&self) -> u16 {
-        self.setting("--tls-port").map_or_else(|| self.port(), |port| port.parse().unwrap())
+        self.setting("--tls-port").map_or(self.port(), |port| port.parse().unwrap())
     }
 
     /// Returns the first address of the server.

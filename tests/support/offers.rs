@@ -16,7 +16,8 @@ const PERMITS: u32 = 8;
 /// is the master of the name.
 pub fn full_queue(url: &str, home: &Server) -> (Lock, Vec<Lock>) {
     let mut options = LockOptions::new();
-    options.session_timeout(LONG).unwrap();
+    // A move of the hash slot causes a pause of this length.
+    options.session_timeout(LONG / 3).unwrap();
     let holder = client(url)
         .semaphore(NAME, PERMITS, options.clone().take(PERMITS).unwrap().clone())
         .unwrap();

@@ -43,7 +43,7 @@ impl Worker {
     }
 
     /// Starts a worker with these options for its lock and client: `health_ms=`, `unavailable_ms=`,
-    /// `session_ms=`, `connect_ms=`, `fencing=`, `fencing_clock=`, `reconnect=` and `shared=`, each
+    /// `session_ms=`, `connect_ms=`, `fencing=`, `fencing=`, `reconnect=` and `shared=`, each
     /// with a number.
     pub fn spawn_with(url: &str, name: &str, options: &[&str]) -> Self {
         Self::spawn_program(&mut Self::command(url, name, options))
@@ -277,10 +277,6 @@ fn options_of<'a>(words: impl Iterator<Item = &'a str>) -> (ClientOptions, LockO
             "unavailable_ms" => lock.unavailable_timeout(span).is_ok(),
             "fencing" => {
                 lock.fencing(!span.is_zero());
-                true
-            }
-            "fencing_clock" => {
-                lock.fencing_clock(!span.is_zero());
                 true
             }
             "reconnect" => {

@@ -37,7 +37,7 @@ class DefaultClientTest < PortalockTest
     Portalock.synchronize(lock_name) do |first|
       assert_same Portalock.client, Portalock.client
       configure(client_options: { prefix: "other:" }, lock_options: { fencing: true })
-      assert_equal 1, Portalock.synchronize(lock_name, &:fencing_token)
+      assert_predicate Portalock.synchronize(lock_name, &:fencing_token), :positive?
       assert first.verify
     end
     Portalock.client.close

@@ -19,11 +19,11 @@ class HoldsTest < PortalockTest
 
   def test_a_hold_has_the_token_of_each_name_of_a_set
     names = [lock_name, "#{lock_name}-2"]
-    client.lock(names.last, fencing: true, timeout: LONG) { nil }
+    names.zip([2**60, 2**61]) { |name, counter| server.run("SET", "#{name}-fence", counter.to_s) }
     tokens = client.lock_set(names, fencing: true, timeout: LONG, unavailable_timeout: LONG, hold: true) do |hold|
       elsewhere { names.map { |name| hold.fencing_token_of(name) } }
     end
-    assert_equal [1, 2], tokens
+    assert_equal [61, 62], tokens.map(&:bit_length)
   end
 
   def test_an_old_term_neither_gets_the_token_of_the_next_nor_ends_it
@@ -33,7 +33,8 @@ class HoldsTest < PortalockTest
 
       old = terms.first.hold
       elsewhere { assert_raises(Portalock::NotHeld) { old.fencing_token } }
-      assert_equal [false, nil, false, 2], [old.held?, old.certain_for, term.over?, term.hold.fencing_token]
+      assert_equal [false, nil, false], [old.held?, old.certain_for, term.over?]
+      assert_equal server.run("GET", "#{lock_name}-fence").to_i, term.hold.fencing_token
     end
     assert_equal 2, terms.size
   end

@@ -29,6 +29,19 @@ class LossTest < PortalockTest
     @lock.synchronize { assert_predicate @lock, :held? }
   end
 
+  def test_a_block_keeps_others_out_after_a_restart
+    rival = client(stalled.url).lock(lock_name)
+    assert_raises(Portalock::Lost) do
+      client(stalled.url).lock(lock_name) do
+        stalled.kill
+        stalled.start
+        eventually("the cover") { stalled.members(lock_name) == 1 }
+        refute rival.try_acquire
+      end
+    end
+    rival.synchronize(timeout: LONG) { assert_predicate rival, :held? }
+  end
+
   # The thread that acquires may get the processor back only after the loss was reported.
   def test_a_loss_during_the_grant_is_reported_once
     losses = Thread::Queue.new

@@ -80,7 +80,7 @@ class RecipesTest < PortalockTest
   def test_a_set_is_listed_and_lost_as_a_whole
     own = client(prefix: lock_name)
     set = own.lock_set({ b: :shared, a: :exclusive }, fencing: true, label: "set").acquire
-    assert_equal ["a", 1], [set.name, set.fencing_token_of(:a)]
+    assert_equal ["a", true], [set.name, set.fencing_token_of(:a).positive?]
     listed = own.list.map { |lock| [lock.name, lock.holder.mode, lock.holder.label, lock.waiters] }
     assert_equal [["a", :exclusive, "set", 0], ["b", :shared, "set", 0]], listed
     assert_equal 1, own.evict("b")

@@ -13,6 +13,15 @@ use crate::output::span;
 /// grace.
 pub const REMEDY: &str = "; if the last holder has exited, portalock evict ends the pause";
 
+/// Why and for how long a client without `reconnect` takes no lock.
+pub fn reason_of_client(left: Duration) -> String {
+    format!(
+        "the server may have just restarted or become master, so the recovery pause gives earlier \
+         holders {} to stop",
+        rounded(left)
+    )
+}
+
 /// Why and for how long a lock is not granted.
 pub fn reason(left: Duration) -> String {
     format!(

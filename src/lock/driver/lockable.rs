@@ -38,6 +38,9 @@ pub(crate) trait Lockable: Send + Sync + 'static {
     /// Whether this acquire is running, and its result goes to a thread that waits for it.
     fn blocks_a_thread(&self, hold: HoldId) -> bool;
 
+    /// Notes the program's promise to release this hold even if it is lost.
+    fn cover(&self, hold: HoldId);
+
     /// How long ago the server last confirmed the hold, and for how much longer the program can
     /// rely on it. `None` if the lock is not held. Does not wait.
     fn certainty(&self) -> Option<Certainty>;

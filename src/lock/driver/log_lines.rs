@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::Instant;
 
 use crate::connection::session::Obstacle;
-use crate::lock::state::Notice;
+use crate::lock::state::{NEW_MASTER, Notice};
 use crate::protocol::HolderId;
 
 /// The lock and the acquire that a line is about.
@@ -58,6 +58,12 @@ pub(super) fn log(notice: &Notice, subject: &LogSubject<'_>, pause_hint: &str) {
             channel, holder:%, state = "waiting",
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
             "the server is in its recovery pause after a start or promotion, so that holders can reconnect{pause_hint}"
+        ),
+        Notice::NewMaster(until) => log::info!(
+            target: "portalock::pause",
+            channel, holder:%, state = "waiting",
+            wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
+            "{NEW_MASTER}"
         ),
         Notice::Failed(error, _) if owner == Owner::Semaphore => {
             log::debug!(channel, holder:%, state = "failed", status:? = error.status(); "inner lock: {error}");

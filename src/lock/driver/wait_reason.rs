@@ -8,8 +8,11 @@ use std::time::Duration;
 pub enum WaitReason<'a> {
     /// Another member or a period comes first, or a member does not answer.
     Queued,
-    /// A new master pauses for this time. A client reports each pause once.
+    /// A new master pauses for this time, so that holders can reconnect. A client reports each pause
+    /// once.
     Pause(Duration),
+    /// The client itself pauses for this time, so that the holders of the old master can stop.
+    NewMaster(Duration),
     /// Members do not answer. An acquire reports that once for each of its locks.
     Silence {
         /// The name of the lock, with its prefix.

@@ -22,6 +22,7 @@
 
 mod acquire;
 mod arrival;
+mod cover;
 mod errors;
 mod io;
 mod join;
@@ -36,10 +37,12 @@ mod time_limit;
 mod wait_status;
 
 pub use arrival::Arrival;
-pub use errors::{cancelled_error, pause_error};
+pub use cover::{CoverStep, may_be_covered};
 pub(crate) use errors::{
-    closed_error, in_use_error, is_giving_up, lost_error, not_held_error, pause_hint,
+    NEW_MASTER, closed_error, in_use_error, is_giving_up, lost_error, new_master_error,
+    not_held_error, pause_hint,
 };
+pub use errors::{cancelled_error, pause_error};
 pub use io::{Action, HoldId, Input, Job, LoginChange, Notice, Now, PeriodRemoval, Wake};
 pub use join::Join;
 pub use lock::Machine;

@@ -36,7 +36,7 @@ pub(crate) use answer::{Answer, ListedEntry, Reply, field, text_of};
 pub(crate) use call::{CALL, CALL_STRAYS, DRAW_TICKET};
 pub(crate) use channel_list::ChannelList;
 pub(crate) use commands::{
-    Commands, EXACT_PING, NodeQuestions, SENTINELS_CHANNEL, Side, WRITERS_PING,
+    Commands, EXACT_PING, LoginQuestions, NodeQuestions, SENTINELS_CHANNEL, Side, WRITERS_PING,
 };
 pub(crate) use counts::COUNT_LIMIT;
 pub(crate) use expect::{

@@ -111,12 +111,11 @@ fn a_wait_ends_at_its_timeout_or_by_a_cancel() {
 
 #[test]
 fn fencing_tokens_rise_over_clients() {
-    for expected in 1..=5 {
+    let tokens = [(); 5].map(|()| {
         let lock = fenced_lock(&client("memory://fenced"), "job");
-        lock.acquire(wait(5_000)).unwrap();
-        assert_eq!(lock.fencing_token(), Some(expected));
-        lock.release_wait(LONG).unwrap();
-    }
+        lock.hold(wait(5_000)).unwrap().fencing_token().unwrap()
+    });
+    assert!(tokens.is_sorted_by(|before, after| before < after), "{tokens:?}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, Lock, LockOptions, LossReason, Mode, Status, Wait};
 
 use crate::support::features::{Feature, has};
-use crate::support::locks::{spawn_waiter, unchecked_lock, waiting_in, watch};
+use crate::support::locks::{spawn_waiter, waiting_in, watch};
 use crate::support::proxy::{Direction, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
@@ -74,15 +74,13 @@ fn a_reaped_holder_learns_its_loss_from_its_first_call() {
     ]);
 }
 
-/// The holder stops for 700 ms. That is longer than the first interval allows, and shorter than the
+/// The holder stops for 700 ms. That is longer than the first session timeout allows, and shorter than the
 /// second.
 #[test]
 fn is_held_trusts_an_old_confirmation_only_within_the_deadline() {
     let server = Server::start();
-    for (health, held) in
-        [("health_ms=200", "false"), ("health_ms=5000", "true"), ("health_ms=0", "true")]
-    {
-        let mut holder = Worker::spawn_with(&server.url(), "jobs", &[health]);
+    for (session, held) in [("session_ms=600", "false"), ("session_ms=20000", "true")] {
+        let mut holder = Worker::spawn_with(&server.url(), "jobs", &[session]);
         holder.expect("x 5000", "got x");
         holder.expect("woken held", "working");
         holder.stop();
@@ -93,7 +91,7 @@ fn is_held_trusts_an_old_confirmation_only_within_the_deadline() {
         let said = [(); 2].map(|()| holder.line(ms(300)).unwrap_or_default());
         holder.kill();
         server.cont();
-        assert!(said.iter().any(|line| line == held), "{health}: {said:?}");
+        assert!(said.iter().any(|line| line == held), "{session}: {said:?}");
     }
 }
 
@@ -301,7 +299,7 @@ fn hand_over(mode: Mode, act: impl Fn(&Lock) -> portalock::Result<()>, expected:
     let server = Server::start();
     let path = Proxy::before(server.port());
     let client = sharing_client(&path.url());
-    let [holder, next] = [(); 2].map(|()| unchecked_lock(&client, "jobs"));
+    let [holder, next] = [(); 2].map(|()| seldom_checked_lock(&client, "jobs"));
     holder.acquire_mode(mode, wait(5_000)).unwrap();
     let name = holder.client_name().unwrap();
     std::thread::scope(|scope| {

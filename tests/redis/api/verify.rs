@@ -4,15 +4,15 @@ use std::time::Instant;
 
 use portalock::{Status, Wait};
 
-use crate::support::locks::{spawn_waiter, unchecked_lock};
+use crate::support::locks::{seldom_checked_lock, spawn_waiter};
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, checked_lock, client, ms, status};
 
-/// A lock without health checks.
+/// A lock that sends no heartbeat during a test.
 fn unchecked(url: &str) -> portalock::Lock {
-    checked_lock(url, "jobs", 0)
+    seldom_checked_lock(&client(url), "jobs")
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_lost_lock_reports_its_loss_until_the_release() {
 fn a_loss_ends_a_verification() {
     let server = Server::start();
     let own = client(&server.url());
-    let lock = unchecked_lock(&own, "jobs");
+    let lock = seldom_checked_lock(&own, "jobs");
     lock.acquire(Wait::Default).unwrap();
     server.stop();
     std::thread::scope(|scope| {

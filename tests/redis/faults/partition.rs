@@ -9,43 +9,42 @@ use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::{LONG, lone_lock, ms, together, wait};
 
-const INTERVALS: [u64; 3] = [200, 500, 2_000];
+const SESSIONS: [u64; 3] = [1_000, 2_000, 4_000];
 /// Extra time in milliseconds for the report to reach the test.
 const MARGIN: u64 = 700;
 
-/// A health check begins within the interval. It has to be back within the interval or the
-/// `unavailable_timeout` of 1 s, whichever is shorter.
-fn bound(interval: u64) -> Duration {
-    ms(interval + interval.min(1_000) + MARGIN)
+/// A holder is told within its session timeout.
+fn bound(session: u64) -> Duration {
+    ms(session + MARGIN)
 }
 
-/// Holders with different health check intervals, each of its own lock.
+/// Holders with different session timeouts, each of its own lock.
 fn holders(spawn: impl Fn(&str, u64) -> Worker) -> Vec<(u64, Worker)> {
     let mut holders = Vec::new();
-    for interval in INTERVALS {
-        let mut holder = spawn(&name(interval), interval);
+    for session in SESSIONS {
+        let mut holder = spawn(&name(session), session);
         holder.expect("x", "got x");
-        holders.push((interval, holder));
+        holders.push((session, holder));
     }
     holders
 }
 
-fn health(interval: u64) -> String {
-    format!("health_ms={interval}")
+fn option(session: u64) -> String {
+    format!("session_ms={session}")
 }
 
-fn name(interval: u64) -> String {
-    format!("every {interval}")
+fn name(session: u64) -> String {
+    format!("session {session}")
 }
 
 /// Checks that all holders are told in time. Their paths fell silent at `since`.
 fn assert_told(holders: &mut [(u64, Worker)], since: Instant) {
-    for (interval, holder) in holders {
-        let left = (bound(*interval) + LONG).saturating_sub(since.elapsed());
+    for (session, holder) in holders {
+        let left = (bound(*session) + LONG).saturating_sub(since.elapsed());
         holder.await_line("lost", left);
         let took = since.elapsed();
-        println!("every {interval} ms: told after {took:?}");
-        assert!(took < at_most(bound(*interval)), "{took:?} at {interval} ms");
+        println!("session of {session} ms: told after {took:?}");
+        assert!(took < at_most(bound(*session)), "{took:?} at {session} ms");
         holder.expect("why", "Unresponsive");
         holder.expect("r", "Lost");
     }
@@ -57,14 +56,14 @@ fn a_holder_learns_of_silence_in_either_direction() {
     let paths = SILENCES.map(|silence| (silence, Proxy::before(server.port())));
     let mut all = Vec::new();
     for (number, (_, proxy)) in paths.iter().enumerate() {
-        all.extend(holders(|name, interval| {
+        all.extend(holders(|name, session| {
             let name = format!("{name}, path {number}");
-            Worker::spawn_with(&proxy.url(), &name, &[&health(interval)])
+            Worker::spawn_with(&proxy.url(), &name, &[&option(session)])
         }));
     }
     // The holders in the order in which they have to be told.
-    all.sort_by_key(|(interval, _)| *interval);
-    // The holders with short intervals have had health checks before the fault.
+    all.sort_by_key(|(session, _)| *session);
+    // The holders with short sessions have had health checks before the fault.
     std::thread::sleep(ms(1_000));
     let since = Instant::now();
     for (silence, proxy) in &paths {
@@ -107,22 +106,22 @@ fn far_apart() -> Option<(Server, Cable)> {
     Some((Server::under(&cable.at_near(), &settings), cable))
 }
 
-fn far_worker(server: &Server, cable: &Cable, name: &str, interval: u64) -> Worker {
+fn far_worker(server: &Server, cable: &Cable, name: &str, session: u64) -> Worker {
     let url = format!("redis://{}:{}", Cable::near_address(), server.port());
-    Worker::spawn_under(&cable.at_far(), &url, name, &[&health(interval)], &[])
+    Worker::spawn_under(&cable.at_far(), &url, name, &[&option(session)], &[])
 }
 
 #[test]
 fn a_cut_cable_is_reported_and_locks_work_afterwards() {
     let Some((server, cable)) = far_apart() else { return };
-    let mut holders = holders(|name, interval| far_worker(&server, &cable, name, interval));
-    // The holders with short intervals have had health checks before the fault.
+    let mut holders = holders(|name, session| far_worker(&server, &cable, name, session));
+    // The holders with short sessions have had health checks before the fault.
     std::thread::sleep(ms(1_000));
     cable.cut();
     let since = Instant::now();
     assert_told(&mut holders, since);
     // The server does not know of the losses. A waiter on another path has to find out.
-    let near = lone_lock(&server.url(), &name(200));
+    let near = lone_lock(&server.url(), &name(SESSIONS[0]));
     near.acquire(wait(10_000)).unwrap();
     let (_, cut_off) = &mut holders[0];
     let begun = Instant::now();
@@ -132,9 +131,9 @@ fn a_cut_cable_is_reported_and_locks_work_afterwards() {
     // The cut lasts into this acquire.
     std::thread::sleep(ms(300));
     cable.mend();
-    for (interval, holder) in &mut holders[1..] {
+    for (session, holder) in &mut holders[1..] {
         holder.expect("x 15000", "got x");
-        assert_eq!(server.members(&name(*interval)), 1, "the lost member is still on the channel");
+        assert_eq!(server.members(&name(*session)), 1, "the lost member is still on the channel");
     }
     let (_, back) = &mut holders[0];
     assert!(back.is_silent(ms(500)), "the lock is held elsewhere");
@@ -149,9 +148,9 @@ fn short_cable_cuts_cost_no_lock_and_no_place() {
 
 fn short_cuts_cost_no_lock() {
     let Some((server, cable)) = far_apart() else { return };
-    let mut holder = far_worker(&server, &cable, "jobs", 2_000);
+    let mut holder = far_worker(&server, &cable, "jobs", 4_000);
     holder.expect("x", "got x");
-    let mut waiter = far_worker(&server, &cable, "jobs", 2_000);
+    let mut waiter = far_worker(&server, &cable, "jobs", 4_000);
     waiter.tell("x 60000");
     server.await_waiters("jobs", 1);
     // TCP sends lost packets again after 200 ms, then after 400 ms more. The cuts are shorter than
@@ -173,7 +172,7 @@ fn waiters_keep_their_order() {
     holder.acquire(wait(5_000)).unwrap();
     let mut waiters = Vec::new();
     for number in 0..3 {
-        let mut waiter = far_worker(&server, &cable, "jobs", 2_000);
+        let mut waiter = far_worker(&server, &cable, "jobs", 4_000);
         waiter.tell("x 60000");
         server.await_waiters("jobs", 1 + number);
         waiters.push(waiter);

@@ -23,19 +23,16 @@ enum Comes {
     After(&'static str),
 }
 
-/// `docs/choosing.md` promises the times for an `unavailable_timeout`. Their upper bounds have 2 s
-/// of slack.
+/// The upper bounds of the times have 2 s of slack.
 #[test]
 fn a_stopped_holder_is_reaped_only_after_its_time_and_told_later() {
     // The options of both, the waiter, the time until its grant, and the least time for which the
     // holder is stopped.
-    let rows: [(&[&str], _, _, _); 6] = [
+    let rows: [(&[&str], _, _, _); 4] = [
         (&[], Comes::After("x 20000"), (PASSED.start, PASSED.end), 0),
         (&[], Comes::JustBefore, (ms(0), PASSED.end), 10_000),
-        (&["unavailable_ms=200"], Comes::After("try"), (ms(200), ms(2_200)), 0),
-        (&["unavailable_ms=200"], Comes::Before, (ms(200), ms(2_400)), 0),
-        (&["unavailable_ms=1000"], Comes::After("try"), (ms(1_000), ms(3_000)), 0),
-        (&["unavailable_ms=1000"], Comes::Before, (ms(1_000), ms(4_000)), 0),
+        (&["session_ms=1000"], Comes::After("try"), (ms(1_500), ms(4_500)), 0),
+        (&["unavailable_ms=200"], Comes::Before, (ms(3_500), PASSED.end), 0),
     ];
     side_by_side(&rows, |(options, comes, (least, most), stopped), name| {
         let server = Server::start();
@@ -164,14 +161,12 @@ fn logs_one_warning() {
     for (user, denied) in [("meek", "-client|kill"), ("blind", "-client|list")] {
         let rules = format!("ACL SETUSER {user} on >pw ~* &* +@all {denied}");
         server.run_acl(&rules.split(' ').collect::<Vec<_>>());
-        let mut holder = Worker::spawn_with(&server.url(), user, &["unavailable_ms=1000"]);
+        let mut holder = Worker::spawn_with(&server.url(), user, &["session_ms=1000"]);
         holder.expect("x", "got x");
         holder.stop();
         let url = format!("redis://{user}:pw@127.0.0.1:{}", server.port());
         assert!(lone_lock(&url, user).acquire(wait(4_500)).is_err());
         assert_eq!(server.members(user), 1);
-        holder.cont();
-        holder.expect("r", "released");
     }
     assert_eq!(logged::levels_of("the server refuses").len(), 1);
 }

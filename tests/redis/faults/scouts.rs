@@ -123,7 +123,7 @@ fn a_request_that_waits_through_the_reap_of_a_scout_is_told() {
 #[test]
 fn a_scout_allows_the_longest_unavailable_timeout_of_the_requests() {
     let server = Server::start();
-    let mut holder = stopped_holder(&server, "jobs", &["unavailable_ms=100"]);
+    let _holder = stopped_holder(&server, "jobs", &["session_ms=1000"]);
     let client = client(&server.url());
     let [lenient, strict] = [300_000, 2_000].map(|time| {
         let mut options = LockOptions::new();
@@ -132,8 +132,6 @@ fn a_scout_allows_the_longest_unavailable_timeout_of_the_requests() {
     });
     await_scout(&server, &lenient);
     assert!(!wait_until(ms(4_000), || ask_briefly(&strict) || ask_briefly(&lenient)));
-    holder.cont();
-    holder.expect("r", "released");
 }
 
 #[test]
@@ -210,21 +208,6 @@ fn a_refused_leave_of_a_scout_costs_no_hold() {
     server.run::<()>(&["ACL", "SETUSER", "default", "+unsubscribe"]);
     assert!(wait_until(LONG, || scouts_at(&server, "jobs") == 0));
     held.release_wait(LONG).unwrap();
-}
-
-/// Such a holder is lost if any reply on its connection is late.
-#[test]
-fn a_scout_stays_off_the_connection_of_a_holder_without_a_session_timeout() {
-    let server = Server::start();
-    let _holder = stopped_holder(&server, "jobs", PATIENT);
-    let client = client(&server.url());
-    let mut options = LockOptions::new();
-    options.health_check_interval(ms(60_000)).unwrap();
-    let permit = client.semaphore("gpu", 2, options).unwrap();
-    permit.acquire(Wait::For(LONG)).unwrap();
-    let before = server.shared_connections().len();
-    await_scout(&server, &lock(&client, "jobs"));
-    assert!(server.shared_connections().len() > before);
 }
 
 #[test]

@@ -114,11 +114,11 @@ fn several_stopped_members_are_reaped_and_the_order_stays() {
 }
 
 fn a_longer_server_pause_is_reported_before_it_ends() {
-    let mut queue = Queue::with(3, &["health_ms=500"]);
+    let mut queue = Queue::with(3, &["session_ms=2000"]);
     queue.server.stop();
     let told = queue.holder.await_line("lost", LONG);
-    // The interval, the deadline, and slack.
-    assert!(told < at_most(ms(500 + 500 + 700)), "{told:?}");
+    // The session timeout, and slack.
+    assert!(told < at_most(ms(2_000 + 700)), "{told:?}");
     queue.holder.expect("why", "Unresponsive");
     queue.holder.expect("r", "Lost");
     std::thread::sleep(ms(3_000).saturating_sub(told));
@@ -130,7 +130,7 @@ fn a_longer_server_pause_is_reported_before_it_ends() {
 /// The pause is longer than the connect timeout, so the waiters have to reconnect. The first one
 /// that is back may find the lock free before the others join.
 fn waiters_reconnect_after_a_very_long_server_pause() {
-    let mut queue = Queue::with(3, &["health_ms=500", "connect_ms=1000"]);
+    let mut queue = Queue::with(3, &["session_ms=2000", "connect_ms=1000"]);
     queue.server.stop();
     queue.holder.await_line("lost", LONG);
     std::thread::sleep(ms(3_500));

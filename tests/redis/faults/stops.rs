@@ -26,9 +26,8 @@ enum Victim {
 const DEFAULT: &[&str] = &[];
 /// Such members do not reap each other in a short pause.
 const PATIENT: &[&str] = &["unavailable_ms=5000"];
-/// A health check has 1 s to come back, so a long pause of the server would cost a checked holder
-/// the lock.
-const UNCHECKED: &[&str] = &["health_ms=0"];
+/// Such members get a session timeout that outlasts a pause of 10 s.
+const VERY_PATIENT: &[&str] = &["unavailable_ms=12000"];
 const EVERY_SECOND: &[&str] = &["health_ms=1000"];
 const EVERY_TWO_SECONDS: &[&str] = &["health_ms=2000"];
 
@@ -45,10 +44,10 @@ const HARMLESS: [Row; 14] = [
     (Victim::Member(2), &[(1_000, 0)], &[PATIENT; 3]),
     // While the lock is held, no member reaps a waiter in the middle of the queue.
     (Victim::Member(2), &[(1_000, 0)], &[DEFAULT; 4]),
-    (Victim::AllMembers, &[(7_000, 0)], &[PATIENT; 3]),
+    (Victim::AllMembers, &[(7_000, 0)], &[VERY_PATIENT; 3]),
     (Victim::Server, &[(100, 0)], &[PATIENT; 3]),
     (Victim::Server, &[(1_000, 0)], &[PATIENT; 3]),
-    (Victim::Server, &[(10_000, 0)], &[UNCHECKED; 3]),
+    (Victim::Server, &[(10_000, 0)], &[VERY_PATIENT; 3]),
     // In the next rows, the replies to health checks come late, but before the deadline.
     (Victim::Server, &[(300, 50); 8], &[EVERY_SECOND]),
     (Victim::Server, &[(100, 900), (600, 900), (100, 900), (600, 900)], &[EVERY_TWO_SECONDS; 3]),

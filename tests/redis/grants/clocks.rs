@@ -121,7 +121,7 @@ fn a_clock_change_does_not_disturb_a_holder() {
     server.stop();
     let told = holder.await_line("lost", LONG);
     server.cont();
-    assert!(told < at_most(ms(500 + 500 + 700)), "{told:?}");
+    assert!(told < at_most(ms(4_000 + 700)), "{told:?}");
     holder.expect("why", "Unresponsive");
 }
 

@@ -32,10 +32,11 @@ fn fencing_tokens_rise_over_clients_and_hand_overs() {
 #[test]
 fn fencing_tokens_continue_an_existing_counter() {
     let server = Server::start();
-    server.run::<()>(&["SET", "fenced-fence", "41"]);
+    let ahead_of_the_clock = 1_u64 << 60;
+    server.run::<()>(&["SET", "fenced-fence", &ahead_of_the_clock.to_string()]);
     let lock = fenced_lock(&client(&server.url_without_fallback()), "fenced");
     lock.acquire(Wait::Default).unwrap();
-    assert_eq!(lock.fencing_token(), Some(42));
+    assert_eq!(lock.fencing_token(), Some(ahead_of_the_clock + 1));
 }
 
 #[test]
@@ -62,13 +63,9 @@ fn readers_and_unfenced_locks_draw_no_token() {
 #[test]
 fn an_invalid_counter_fails_the_acquire_and_frees_the_lock() {
     let server = Server::start();
-    for (command, value) in [
-        ("SET", "no number"),
-        ("LPUSH", "no number either"),
-        ("SET", "-5"),
-        ("SET", "-1"),
-        ("SET", "9223372036854775807"),
-    ] {
+    for (command, value) in
+        [("SET", "no number"), ("LPUSH", "no number either"), ("SET", "9223372036854775807")]
+    {
         server.run::<()>(&["DEL", "fenced-fence"]);
         server.run::<()>(&[command, "fenced-fence", value]);
         let lock = fenced_lock(&client(&server.url()), "fenced");

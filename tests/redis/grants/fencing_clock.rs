@@ -10,7 +10,7 @@ use crate::{LONG, ms, status};
 
 fn timed(server: &Server, name: &str, expiry: Duration) -> Lock {
     let mut options = LockOptions::new();
-    options.fencing_clock(true).fencing_expiry(expiry).unwrap();
+    options.fencing(true).fencing_expiry(expiry).unwrap();
     client(&server.tcp_url()).lock(name, options).unwrap()
 }
 
@@ -22,15 +22,17 @@ fn token(lock: &Lock) -> u64 {
 }
 
 #[test]
-fn tokens_rise_across_a_restart_and_beside_counted_ones() {
+fn tokens_continue_an_old_counter_and_rise_across_a_restart() {
     let mut server = Server::with(&[]);
-    let (timed, counted) =
-        (timed(&server, "job", Duration::ZERO), fenced_lock(&client(&server.url()), "job"));
-    let (seconds, micros): (u64, u64) = server.run(&["TIME"]);
-    let mut tokens =
-        vec![token(&counted), seconds * 1_000_000 + micros, token(&timed), token(&counted)];
+    let url = server.url();
+    let fenced = || token(&fenced_lock(&client(&url), "job"));
+    // That is how portalocker and earlier releases draw a token.
+    let counted = |server: &Server| server.run::<u64>(&["INCR", "job-fence"]);
+    let mut tokens = vec![counted(&server), fenced(), counted(&server), fenced()];
     server.restart();
-    tokens.extend([token(&timed), token(&counted), token(&timed)]);
+    let mut by_other_name = LockOptions::new();
+    by_other_name.fencing_clock(true);
+    tokens.extend([fenced(), token(&client(&url).lock("job", by_other_name).unwrap())]);
     assert!(tokens.is_sorted_by(|before, after| before < after), "{tokens:?}");
     assert_eq!(server.run::<i64>(&["TTL", "job-fence"]), -1);
 }
@@ -51,7 +53,7 @@ fn a_counter_expires_only_when_the_clock_has_passed_it() {
 }
 
 #[test]
-fn a_bad_counter_or_an_expiry_without_the_clock_is_refused() {
+fn a_bad_counter_or_an_expiry_without_fencing_is_refused() {
     let server = Server::with(&[]);
     for value in ["text", &i64::MAX.to_string()] {
         server.run::<()>(&["SET", "job-fence", value]);
@@ -59,6 +61,6 @@ fn a_bad_counter_or_an_expiry_without_the_clock_is_refused() {
         assert_eq!(server.run::<String>(&["GET", "job-fence"]), value);
     }
     let mut options = LockOptions::new();
-    options.fencing(true).fencing_expiry(ms(50)).unwrap();
+    options.fencing_expiry(ms(50)).unwrap();
     assert_eq!(status(client(&server.url()).lock("job", options)), Status::Invalid);
 }

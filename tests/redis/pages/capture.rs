@@ -18,7 +18,7 @@ fn value(bytes: &[u8]) -> Option<(String, &[u8])> {
         b'-' => Some((format!("error {head}"), rest)),
         b':' => Some((head.to_owned(), rest)),
         b'_' => Some(("nothing".to_owned(), rest)),
-        b'$' => {
+        b'$' | b'=' => {
             let length: usize = head.parse().unwrap();
             let text = String::from_utf8(rest.get(..length)?.to_vec()).unwrap();
             Some((text, rest.get(length + 2..)?))
@@ -68,8 +68,8 @@ fn essential(lines: Vec<String>) -> Vec<String> {
     let mut skipped = [0, 0];
     for line in lines {
         let way = usize::from(line.starts_with('<'));
-        // HELLO, and twice CLIENT SETINFO.
-        if skipped[way] < 3 {
+        // HELLO, INFO, and twice CLIENT SETINFO.
+        if skipped[way] < 4 {
             skipped[way] += 1;
             continue;
         }

@@ -4,13 +4,13 @@
 use std::time::{Duration, Instant};
 
 use portalock::protocol::{HoldTimeouts, drift_in};
-use portalock::{Client, ClientOptions, LockOptions, Status};
+use portalock::{LockOptions, Status};
 
+use crate::support::Server;
 use crate::support::proxy::{BOTH_WAYS, Proxy};
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
-use crate::support::{Server, wait_until};
-use crate::{LONG, client, failure, ms, status, wait};
+use crate::{LONG, client, failure, ms, wait};
 
 const PAGE: &str = include_str!("../../../docs/choosing.md");
 
@@ -86,43 +86,15 @@ fn round_trips_above_the_unavailable_timeout_cost_no_lock() {
     for unavailable in [100, 1_000] {
         let server = Server::start();
         let proxies = [(); 2].map(|()| Proxy::far(server.port(), ms(200)));
-        // Health checks are off, because they would miss their deadline on this path.
-        let unchecked = |proxy: &Proxy| {
+        let far_lock = |proxy: &Proxy| {
             let mut options = LockOptions::new();
             options.unavailable_timeout(ms(unavailable)).unwrap();
-            options.health_check_interval(Duration::ZERO).unwrap();
             client(&proxy.url()).lock("jobs", options).unwrap()
         };
-        let [holder, waiter] = proxies.each_ref().map(unchecked);
+        let [holder, waiter] = proxies.each_ref().map(far_lock);
         holder.acquire(wait(10_000)).unwrap();
         let error = failure(waiter.acquire(wait(3_000)));
         assert_eq!(error.status(), Status::Timeout, "{unavailable} ms: {error}");
         assert!(holder.is_held(), "{unavailable} ms");
     }
-}
-
-/// A lock that expects no reply has no deadline to miss.
-#[test]
-fn a_lock_with_an_overdue_reply_is_lost() {
-    let server = Server::with(&[]);
-    let mut options = ClientOptions::new();
-    options.connect_timeout(ms(2_000)).unwrap();
-    let client = Client::new(&server.url(), options).unwrap();
-    let unchecked = |name: &str| {
-        let mut options = LockOptions::new();
-        options.health_check_interval(Duration::ZERO).unwrap();
-        let lock = client.lock(name, options).unwrap();
-        lock.acquire(wait(5_000)).unwrap();
-        lock
-    };
-    let [asks, sleeps] = ["asks", "sleeps"].map(unchecked);
-    server.stop();
-    assert_eq!(status(asks.verify(ms(100))), Status::Timeout);
-    assert!(asks.is_held());
-    assert!(wait_until(LONG, || !asks.is_held()));
-    assert_eq!(status(asks.release()), Status::Lost);
-    // The stall goes on, well beyond any deadline that the other lock could have.
-    std::thread::sleep(ms(1_000));
-    server.cont();
-    sleeps.verify(LONG).unwrap();
 }

@@ -323,7 +323,7 @@ fn the_loss_of_one_lock_ends_the_set_and_keeps_exclusion_for_the_grace() {
     let server = Server::start();
     let both = set(&client(&server.url()), &["a", "b"]);
     let losses = watch(&both);
-    let hold = both.hold(Wait::For(LONG)).unwrap();
+    both.acquire(Wait::For(LONG)).unwrap();
     let member = server.member("b").unwrap();
     let killed = Instant::now();
     assert!(server.kill_client(&member));
@@ -336,10 +336,14 @@ fn the_loss_of_one_lock_ends_the_set_and_keeps_exclusion_for_the_grace() {
     );
     assert_eq!(status(both.check()), Status::Lost);
 
+    // The next acquire ends the cover of a guard, which keeps the other lock.
+    let hold = both.hold(Wait::For(LONG)).unwrap();
+    assert!(server.kill_client(&server.member("b").unwrap()));
+    losses.recv_timeout(LONG).unwrap();
     both.acquire(Wait::For(LONG)).unwrap();
     assert_eq!((status(hold.check()), status(hold.release())), (Status::Lost, Status::Lost));
     both.release().unwrap();
-    assert!(losses.try_recv().is_err(), "a second loss");
+    assert!(losses.try_recv().is_err(), "a further loss");
 }
 
 #[test]

@@ -272,7 +272,8 @@ fn a_free_lock_takes_one_claim_and_leaves_no_reservation() {
         lock.release_wait(LONG).unwrap();
     }
     let counts = server.command_counts();
-    assert_eq!((counts["eval"], counts["evalsha"], counts["incr"]), (1, 19, 20));
+    // Each acquire also runs the script for its token.
+    assert_eq!((counts["eval"], counts["evalsha"], counts["incr"]), (20 + 1, 19, 20));
     assert!(keys(&server).is_empty());
 
     lock.try_acquire().unwrap();

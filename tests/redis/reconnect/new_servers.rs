@@ -14,7 +14,8 @@ use crate::{LONG, failure, ms};
 #[test]
 fn exclusion_holds_through_a_restart_and_the_next_token_is_higher() {
     let mut server = settled();
-    server.run::<()>(&["SET", "job-fence", "1000"]);
+    let ahead_of_the_clock = 1_u64 << 60;
+    server.run::<()>(&["SET", "job-fence", &ahead_of_the_clock.to_string()]);
     let own = client(&server.tcp_url());
     // A fallback to RESP2 costs tokens, so it has to happen on another lock.
     held(&own, "first", Mode::Exclusive).release_wait(LONG).unwrap();
@@ -22,7 +23,7 @@ fn exclusion_holds_through_a_restart_and_the_next_token_is_higher() {
     let losses = watch(&holder);
     let (next, granted) = waiter(&client(&server.tcp_url()), options(), Mode::Exclusive);
     let token = holder.fencing_token();
-    assert_eq!(token, Some(1001));
+    assert_eq!(token, Some(ahead_of_the_clock + 1));
     server.restart();
     assert!(has_returned(&own, 1));
     assert!(granted.recv_timeout(TIMEOUT + GRACE + ms(1_200)).is_err());

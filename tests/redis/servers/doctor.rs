@@ -152,7 +152,7 @@ fn a_server_near_its_client_limit_is_found() {
 const USER: [&str; 5] = ["ACL", "SETUSER", "portalock", "on", ">secret"];
 const NAMES: [&str; 6] =
     ["resetkeys", "resetchannels", "-@all", "~jobs*-fence", "~jobs*-lock-line", "&jobs*"];
-const COMMANDS: [&str; 10] = [
+const COMMANDS: [&str; 13] = [
     "+subscribe",
     "+unsubscribe",
     "+publish",
@@ -162,8 +162,13 @@ const COMMANDS: [&str; 10] = [
     "+client|kill",
     "+eval",
     "+incr",
+    "+time",
+    "+get",
+    "+set",
     "+expire",
 ];
+/// Those of `COMMANDS` that every lock needs.
+const ESSENTIAL: [&str; 4] = ["+subscribe", "+unsubscribe", "+publish", "+pubsub|numsub"];
 /// The additional rights that the doctor uses.
 const DOCTOR: [&str; 3] = ["+config|get", "+info", "+acl|dryrun"];
 
@@ -185,10 +190,8 @@ fn each_missing_right_is_found_by_a_dry_run() {
     assert_eq!(problems(&url, Some("jobs")), []);
     for right in COMMANDS {
         let (_server, url) = with_user(&NAMES, &[without(right).as_slice(), &DOCTOR].concat());
-        let may_do_without =
-            ["+client|setname", "+client|list", "+client|kill", "+eval", "+incr", "+expire"]
-                .contains(&right);
-        let severity = if may_do_without { Severity::Warning } else { Severity::Danger };
+        let severity =
+            if ESSENTIAL.contains(&right) { Severity::Danger } else { Severity::Warning };
         assert_eq!(problems(&url, Some("jobs")), one_problem(right, severity), "{right}");
     }
 }
@@ -220,13 +223,10 @@ fn each_missing_right_is_found_without_a_dry_run() {
             right != "+subscribe"
                 || (subject.as_str(), *severity) != ("+unsubscribe", Severity::Unclear)
         });
-        let may_do_without =
-            ["+client|setname", "+client|list", "+client|kill", "+eval", "+expire"]
-                .contains(&right);
         let wanted = match right {
             "+incr" => vec![],
-            _ if may_do_without => one_problem(right, Severity::Warning),
-            _ => one_problem(right, Severity::Danger),
+            _ if ESSENTIAL.contains(&right) => one_problem(right, Severity::Danger),
+            _ => one_problem(right, Severity::Warning),
         };
         assert_eq!(more, wanted, "{right}: {found:?}");
     }

@@ -8,7 +8,7 @@ use portalock::{Client, Lock, Mode, Status, Wait};
 use crate::support::locks::await_stall;
 use crate::support::proxy::Proxy;
 use crate::support::timing::at_most;
-use crate::support::worker::Worker;
+use crate::support::worker::{PATIENT, Worker};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, fenced_lock, lock, lone_lock, ms, soon, wait};
 
@@ -48,7 +48,7 @@ fn outlast(client: &Client, lock: &Lock, trouble: Duration, end: impl FnOnce()) 
 }
 
 #[test]
-fn idle_clients_do_not_notice_a_restart() {
+fn a_try_after_a_restart_does_not_fail_on_a_dead_connection() {
     let mut server = Server::start();
     for url in [server.url(), server.tcp_url()] {
         let client = client(&url);
@@ -57,7 +57,7 @@ fn idle_clients_do_not_notice_a_restart() {
         for lock in &locks {
             lock.acquire(Wait::Default).unwrap();
         }
-        for _ in 0..3 {
+        for _ in 0..2 {
             for lock in &locks {
                 lock.release_wait(LONG).unwrap();
             }
@@ -65,11 +65,9 @@ fn idle_clients_do_not_notice_a_restart() {
             // A dead connection does not count as the one attempt, neither for a used lock nor for
             // a new one.
             locks[0] = lock(&client, "jobs");
-            let begun = Instant::now();
             for lock in &locks {
                 lock.try_acquire().unwrap();
             }
-            assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
             assert!(locks.iter().all(Lock::is_held));
         }
     }
@@ -111,9 +109,9 @@ fn busy_server() -> Server {
 }
 
 #[test]
-fn a_busy_server_does_not_disturb_an_unchecked_holder() {
+fn a_busy_server_does_not_disturb_a_holder_between_its_heartbeats() {
     let server = busy_server();
-    let mut holder = Worker::spawn_with(&server.url(), "jobs", &["health_ms=0"]);
+    let mut holder = Worker::spawn_with(&server.url(), "jobs", PATIENT);
     holder.expect("x", "got x");
     let script = keep_busy(&server);
     std::thread::sleep(ms(700));
@@ -131,7 +129,7 @@ fn a_health_check_that_a_busy_server_refuses_reports_a_loss() {
     let mut holder = Worker::spawn_with(&server.url(), "jobs", &["health_ms=300"]);
     holder.expect("x", "got x");
     let script = keep_busy(&server);
-    holder.await_line("lost", at_most(ms(1_500)));
+    holder.await_line("lost", LONG);
     holder.tell("why");
     let why = holder.line(soon()).unwrap();
     // The refusal or the deadline may come first.
@@ -144,7 +142,7 @@ fn a_health_check_that_a_busy_server_refuses_reports_a_loss() {
 
 /// The holder answers a ping that the server forwarded before the script began.
 #[test]
-fn an_answer_that_a_busy_server_refuses_costs_no_lock() {
+fn a_holder_whose_answer_a_busy_server_refuses_gives_up_before_the_waiter_holds() {
     let server = busy_server();
     let (sender, replies) = channel();
     let proxy = Proxy::editing(server.port(), move |piece| {
@@ -153,7 +151,7 @@ fn an_answer_that_a_busy_server_refuses_costs_no_lock() {
         }
     });
     let await_reply = |text: &str| while !replies.recv_timeout(LONG).expect(text).contains(text) {};
-    let mut holder = Worker::spawn_with(&proxy.url(), "jobs", &["health_ms=0"]);
+    let mut holder = Worker::spawn_with(&proxy.url(), "jobs", PATIENT);
     holder.expect("x", "got x");
     // The proxy reads no further than the first piece that it holds back, so that piece has to be
     // the ping.
@@ -167,10 +165,8 @@ fn an_answer_that_a_busy_server_refuses_costs_no_lock() {
     await_reply("-BUSY");
     server.run::<()>(&["SCRIPT", "KILL"]);
     script.join().unwrap();
-    assert_eq!(holder.line(ms(500)), None);
-    assert!(waiter.is_silent(ms(500)), "the lock is held");
-    holder.expect("r", "released");
-    waiter.await_line("got x", at_most(ms(2_000)));
+    waiter.await_line("got x", LONG);
+    assert_eq!(holder.line(ms(0)).as_deref(), Some("lost"));
 }
 
 #[test]

@@ -83,7 +83,7 @@ fn a_holder_that_reads_too_slowly_loses_its_lock() {
 fn a_paused_server_only_delays_a_waiter() {
     for &kind in crate::support::features::kinds_of_pause() {
         let server = Server::start();
-        let holder = checked_lock(&server.url(), "jobs", 0);
+        let holder = crate::seldom_checked_lock(&crate::client(&server.url()), "jobs");
         holder.acquire(wait(5_000)).unwrap();
         let next = lone_lock(&server.url(), "jobs");
         std::thread::scope(|scope| {
@@ -102,10 +102,10 @@ fn a_paused_server_fails_a_health_check() {
     let lock = checked_lock(&server.url(), "jobs", 300);
     lock.acquire(wait(5_000)).unwrap();
     server.run::<()>(&["CLIENT", "PAUSE", "60000"]);
-    assert!(wait_until(at_most(ms(5_000)), || !lock.is_held()));
+    assert!(wait_until(LONG, || !lock.is_held()));
     let error = failure(lock.release());
     assert_eq!(error.status(), Status::Lost);
-    assert!(error.message().contains("heartbeat"), "{error}");
+    assert!(error.message().contains("session timeout"), "{error}");
 }
 
 #[test]

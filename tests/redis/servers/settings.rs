@@ -7,7 +7,7 @@ use portalock::{LossReason, Status};
 
 use crate::support::locks::watch;
 use crate::support::{Server, wait_until};
-use crate::{LONG, checked_lock, client, lock, lone_lock, ms, status, wait};
+use crate::{LONG, checked_lock, client, lock, lone_lock, ms, seldom_checked_lock, status, wait};
 
 const PAGE: &str = include_str!("../../../docs/operations.md");
 
@@ -43,7 +43,8 @@ fn the_servers_timeout_ends_no_holder_and_no_waiter() {
 fn the_servers_timeout_ends_resp2_locks_with_rare_checks() {
     let server = Server::with(&[("timeout", "2")]);
     let url = format!("{}?protocol=resp2", server.tcp_url());
-    let (often, seldom) = (checked_lock(&url, "often", 500), checked_lock(&url, "seldom", 60_000));
+    let (often, seldom) =
+        (checked_lock(&url, "often", 500), seldom_checked_lock(&client(&url), "seldom"));
     let losses = watch(&seldom);
     often.acquire(wait(5_000)).unwrap();
     seldom.acquire(wait(5_000)).unwrap();
@@ -78,12 +79,13 @@ fn maxmemory_clients_can_end_holders() {
     assert_eq!(status(lost.release()), Status::Lost);
 }
 
-/// A health check fails if the server answers after the deadline.
 #[test]
-fn a_long_command_costs_only_locks_that_check_meanwhile() {
+fn a_long_command_costs_only_locks_with_a_shorter_session() {
     let server = Server::with_debug();
-    let (url, checks) = (server.url(), [("often", 300), ("seldom", 60_000)]);
-    let [often, seldom] = checks.map(|(name, interval)| checked_lock(&url, name, interval));
+    let (client, mut short) = (client(&server.url()), portalock::LockOptions::new());
+    short.session_timeout(ms(1_500)).unwrap();
+    let (often, seldom) =
+        (client.lock("often", short).unwrap(), seldom_checked_lock(&client, "seldom"));
     for lock in [&often, &seldom] {
         lock.acquire(wait(5_000)).unwrap();
     }

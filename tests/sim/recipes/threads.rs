@@ -314,6 +314,14 @@ impl HeldParts for Program<'_> {
         }
     }
 
+    fn are_covered(&self) -> bool {
+        false
+    }
+
+    fn end_of_start_pause(&self) -> Option<Instant> {
+        None
+    }
+
     /// A needless wake-up does no harm here.
     fn stop_waking(&mut self) {}
 }

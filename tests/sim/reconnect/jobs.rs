@@ -1,12 +1,12 @@
 //! The threads of the programs: each acquires its lock object, runs a job or leaves it, and
 //! releases.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use portalock::protocol::{HolderId, Mode, Mutant, Names};
 use portalock::simulation::{
-    Action, AttemptId, ConnectionKind, HoldId, HoldStatus, Job, Machine, Notice, Orphan, OwnTime,
-    PeriodRemoval, Release, RequestEvent, Settings, Storage,
+    Action, AttemptId, ConnectionKind, HoldId, HoldStatus, Job, Machine, Masters, Notice, Orphan,
+    OwnTime, PeriodRemoval, Release, RequestEvent, Settings, Storage,
 };
 use portalock::{LockOptions, Status, Wait};
 
@@ -58,6 +58,12 @@ pub enum Doing {
         since: Moment,
         until: Moment,
     },
+    /// It has lost the lock, and works on until this time.
+    Overrunning {
+        until: Moment,
+    },
+    /// It is no thread, but the hidden lock object of a cover.
+    Covering,
     Releasing {
         job: Job,
         is_confirmed: bool,
@@ -65,7 +71,12 @@ pub enum Doing {
 }
 
 impl Thread {
-    pub fn new(plan: &Plan, setting: Setting, until: Moment) -> Self {
+    pub fn new(
+        plan: &Plan,
+        setting: Setting,
+        masters: &Arc<Mutex<Masters>>,
+        until: Moment,
+    ) -> Self {
         let mut options = LockOptions::new();
         options.fencing(setting.fences).reconnect(setting.reconnects).linger(setting.lingers);
         options.unavailable_timeout(span(TIMEOUT / 2)).unwrap();
@@ -79,6 +90,7 @@ impl Thread {
             Settings::new(Arc::new(Names::new(LOCK).unwrap()), &options, span(2 * TIMEOUT));
         settings.timeouts = setting.timeouts();
         settings.timing.channel_waiters = 2;
+        settings.pause_at_new_masters(masters.clone());
         Self {
             machine: Machine::new(settings),
             status: HoldStatus::default(),
@@ -149,6 +161,11 @@ impl World {
                 self.start_job(actor)
             }
             Doing::Hesitating { until } if until <= now || is_over => return self.give_up(actor),
+            Doing::Holding { until, .. } if is_over && self.plan.has_defaults => {
+                self.overrun(actor, until)
+            }
+            Doing::Overrunning { until } if until <= now => return self.end_overrun(actor),
+            Doing::Covering => return self.go_on_covering(actor),
             Doing::Holding { until, .. } if until <= now || is_over => {
                 if self.plan.has_unanswered_releases && !is_over && self.dice.one_in(2) {
                     self.lose_at_release(actor);
@@ -395,6 +412,7 @@ impl World {
         let (hold, mode, held_since, is_severed) =
             (thread.attempt.hold, thread.mode, thread.held_since, thread.is_severed);
         match notice {
+            _ if matches!(thread.doing, Doing::Covering) => self.noticed_by_cover(&notice),
             Notice::Granted { .. } if !is_severed => {
                 thread.held_since = now;
                 self.judge.granted(hold, mode, now);
@@ -425,6 +443,8 @@ impl World {
             (self.hold_of(actor), self.master_of(actor).expect("a holder has a connection"));
         let fences = self.plan.hosts[actor / THREADS].fences;
         match (self.machine(actor).token(), self.thread(actor).mode) {
+            // A client that pauses draws its token after all holders of the old master.
+            (Some(token), _) if self.plan.has_defaults => self.judge.token(0, token, is_new),
             (Some(token), _) => self.judge.token(master, token, is_new),
             (None, Mode::Exclusive) if fences => {
                 self.judge.violates(format!("{hold} has no token"))

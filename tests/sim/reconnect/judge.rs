@@ -43,12 +43,15 @@ pub struct Judge {
     pub periods: Periods,
     pub returns: u64,
     pub losses: u64,
+    /// How often a cover has got the lock.
+    pub covers: u64,
 }
 
 impl Judge {
     pub fn new(plan: &Plan) -> Self {
-        let (weather, may_lose) =
-            (plan.weather, plan.weather == Weather::Storm || plan.faults.contains(&Fault::Flush));
+        let weather = plan.weather;
+        let may_lose =
+            weather == Weather::Storm || plan.faults.contains(&Fault::Flush) || plan.has_defaults;
         let (beliefs, tokens) = Default::default();
         Self {
             weather,
@@ -63,6 +66,7 @@ impl Judge {
             periods: Periods::default(),
             returns: 0,
             losses: 0,
+            covers: 0,
         }
     }
 

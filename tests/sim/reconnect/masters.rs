@@ -189,6 +189,7 @@ impl Masters {
         node.has_stood = self.all[0].node.has_stood.map(|_| started == 0);
         node.shift = (started > 0).then_some(Shift::LoadedFile);
         node.hides_replication_id = self.all[0].node.hides_replication_id;
+        node.refuses_info = self.all[0].node.refuses_info;
         self.copies.clear();
         let (address, data) = (self.address, self.all.len());
         self.all.push(Server {

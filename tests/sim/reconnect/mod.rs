@@ -6,7 +6,9 @@
 //!   [`jobs`].
 //! * [`judge`], [`periods`], [`operator`]: the checks. [`maintenance`], [`max_pause`]: planned
 //!   failovers, step by step. [`races`]: coincidences that random runs seldom have.
+//! * [`defaults`]: the same failures for holds without reservations.
 
+mod defaults;
 mod jobs;
 mod judge;
 mod maintenance;

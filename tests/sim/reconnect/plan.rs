@@ -110,6 +110,8 @@ pub struct Plan {
     pub hold_limit: Moment,
     /// Whether the check before the release of a hold with a period often gets no answer in time.
     pub has_unanswered_releases: bool,
+    /// Whether no host has `reconnect`, and jobs use up their grace after a loss.
+    pub has_defaults: bool,
     /// The rule of the processes that share.
     pub sharing: Sharing,
 }
@@ -119,6 +121,9 @@ pub struct Setting {
     /// A process without the option promises nothing after a failure of its own. Only the command
     /// has any.
     pub reconnects: bool,
+    /// Whether its jobs do not look at their locks, and promise the release. Only with
+    /// [`Plan::has_defaults`].
+    pub covers: bool,
     pub shares: bool,
     pub timeout: Moment,
     /// That of its first thread, if it is longer. Otherwise 0.
@@ -202,6 +207,7 @@ impl Plan {
         let setting = |number| Setting {
             // After a server has forgotten, the promise needs the option on all members.
             reconnects: forgets || number == 0 || dice.one_in(2),
+            covers: false,
             shares: dice.one_in(2),
             timeout: TIMEOUT,
             threads: dice.between(1, 2) as usize,
@@ -243,6 +249,7 @@ impl Plan {
             is_varied: false,
             hold_limit: 0,
             has_unanswered_releases: false,
+            has_defaults: false,
             sharing: Sharing::ALWAYS,
         };
         if plan.faults.contains(&FalselyFixed) {

@@ -7,8 +7,9 @@ use std::time::Duration;
 use portalock::protocol::hold::EntryTerm;
 use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, AttemptId, ConnectionKind, HoldKind, Input, Join, Machine, MasterCheck, Notice, Now,
-    Orphan, RequestEvent, ReservationTimes, SCRIPTS, SentinelVotes, Session, Topology, Usage,
+    Arrival, AttemptId, ConnectionKind, Failover, HoldKind, Input, Join, Machine, MasterCheck,
+    Notice, Now, Orphan, RequestEvent, ReservationTimes, SCRIPTS, SentinelVotes, Session, Topology,
+    Usage,
 };
 
 use super::jobs::{Doing, Thread};
@@ -49,22 +50,22 @@ pub struct Process {
     /// The latest epoch that a sentinel has told it, and when it asks again.
     epoch: u64,
     pub asks_at: Moment,
+    /// The failover of that epoch.
+    failover: Option<Failover>,
 }
 
 struct Line {
     number: usize,
     session: Session<Plug>,
     conns: Range<usize>,
-    usage: Usage,
+    kind: HoldKind,
     shares: bool,
     master: usize,
 }
 
 impl Process {
     pub fn new(plan: &Plan, setting: Setting, clock: Clock) -> Self {
-        let threads = (0..setting.threads)
-            .map(|at| Thread::new(plan, setting.of_thread(at), setting.of_thread(at).begins_at))
-            .collect();
+        let threads = threads_of(plan, setting, |setting| setting.begins_at);
         let (lines, orphans) = Default::default();
         Self {
             setting,
@@ -82,6 +83,7 @@ impl Process {
             checks: 0,
             epoch: 0,
             asks_at: 0,
+            failover: None,
         }
     }
 
@@ -124,6 +126,16 @@ impl Process {
     fn line(&mut self, number: usize) -> Option<&mut Line> {
         self.lines.iter_mut().find(|its| its.number == number)
     }
+}
+
+/// Makes the threads of a new client. If their holds are covered, the lock objects of the covers
+/// follow them, in the same order.
+fn threads_of(plan: &Plan, setting: Setting, begins_at: impl Fn(Setting) -> Moment) -> Vec<Thread> {
+    let masters = Arc::default();
+    let settings = (0..setting.threads).map(|at| setting.of_thread(at));
+    let programs = settings.clone().map(|its| Thread::new(plan, its, &masters, begins_at(its)));
+    let covers = settings.filter(|its| its.covers);
+    programs.chain(covers.map(|its| Thread::new(plan, its, &masters, Moment::MAX))).collect()
 }
 
 fn votes(plan: &Plan, setting: Setting) -> SentinelVotes {
@@ -184,6 +196,7 @@ impl World {
             if names.epoch >= process.epoch {
                 process.votes.believe(vote.clone());
             }
+            let (answered, named_for) = vote.named_for;
             process.votes.record(at, vote);
             for line in &mut process.lines {
                 let master = location(self.masters.all[line.master].address);
@@ -191,19 +204,26 @@ impl World {
             }
             if names.epoch >= process.epoch {
                 process.epoch = names.epoch;
+                let by = answered.checked_sub(named_for).unwrap_or(answered);
+                process.failover = Some(Failover { epoch: names.epoch, by });
                 process.turn_to(self.masters.at(names.address));
             }
         }
     }
 
     pub fn crash(&mut self, host: usize) {
+        self.replace_process(host, self.now + SECOND);
+    }
+
+    /// Ends the process of a host. The threads of the next one begin at this time.
+    pub fn replace_process(&mut self, host: usize, begins_at: Moment) {
         let process = &mut self.processes[host];
-        for (at, thread) in process.threads.iter_mut().enumerate() {
-            if thread.machine.is_held() {
+        for thread in &process.threads {
+            if thread.machine.is_held() || matches!(thread.doing, Doing::Overrunning { .. }) {
                 self.judge.ended(thread.attempt.hold);
             }
-            *thread = Thread::new(&self.plan, process.setting.of_thread(at), self.now + SECOND);
         }
+        process.threads = threads_of(&self.plan, process.setting, |_| begins_at);
         process.lines.clear();
         process.orphans.clear();
         process.votes = votes(&self.plan, process.setting);
@@ -214,10 +234,13 @@ impl World {
         process.check_reply = None;
     }
 
-    /// Asks for each thread what `pl_lock_is_held` answers, also if its process stands still.
+    /// Asks for each thread what `pl_lock_is_held` answers, also if its process stands still. A job
+    /// under a cover relies on its lock without asking.
     fn ask_beliefs(&mut self, host: usize) {
         for actor in self.actors(host) {
-            if self.is_held(actor) {
+            let is_covered = matches!(self.thread(actor).doing, Doing::Overrunning { .. })
+                && self.plan.hosts[host].covers;
+            if self.is_held(actor) || is_covered {
                 let hold = self.thread(actor).attempt.hold;
                 self.judge.believes(hold, self.now);
             }
@@ -333,7 +356,9 @@ impl World {
     }
 
     pub fn new_session(&mut self, host: usize, usage: Usage) -> &mut Session<Plug> {
-        let at = self.open(host, usage, self.plan.hosts[host].shares);
+        let setting = self.plan.hosts[host];
+        let kind = HoldKind { timeouts: setting.timeouts(), usage, is_cover: false };
+        let at = self.open(host, kind, setting.shares);
         &mut self.processes[host].lines[at].session
     }
 
@@ -344,7 +369,7 @@ impl World {
         session.entry_of(&Names::new(LOCK).unwrap(), attempt)
     }
 
-    fn open(&mut self, host: usize, usage: Usage, shares: bool) -> usize {
+    fn open(&mut self, host: usize, kind: HoldKind, shares: bool) -> usize {
         let (master, clock) = (self.processes[host].master, self.processes[host].clock);
         let first = self.network.next_id();
         let plugs = (self.dial(host, master), self.plan.is_resp2.then(|| self.dial(host, master)));
@@ -356,14 +381,14 @@ impl World {
         let url = format!(
             "redis://{address}?protocol={protocol}&fixed_server={fixed}&reservation_time={least}"
         );
-        let Process { times, votes, master_check, .. } = &self.processes[host];
+        let Process { times, votes, master_check, failover, .. } = &self.processes[host];
         let now = clock.instant(self.now);
         let mut session = Session::of_client(
             plugs,
             &url,
             Default::default(),
             times,
-            self.plan.topology,
+            (self.plan.topology, *failover),
             span(2 * TIMEOUT),
             now,
         )
@@ -372,12 +397,11 @@ impl World {
         session.count_votes(votes, &address, now);
         session.note_uptime(now, clock.at(self.now).uptime);
         if shares {
-            let kind = HoldKind { timeouts: self.plan.hosts[host].timeouts(), usage };
             let id = kind.announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), now);
         }
         let lines = &mut self.processes[host].lines;
-        lines.push(Line { number: first, session, conns, usage, shares, master });
+        lines.push(Line { number: first, session, conns, kind, shares, master });
         lines.len() - 1
     }
 }
@@ -396,21 +420,28 @@ impl Driver for World {
     }
 
     fn join(&mut self, actor: usize, join: &Join) -> Input {
-        let (host, HoldKind { timeouts, usage }) = (actor / THREADS, join.kind);
+        let (host, HoldKind { timeouts, usage, is_cover }) = (actor / THREADS, join.kind);
         let shares = self.thread(actor).connection == ConnectionKind::Shared;
-        let is_usable =
-            |line: &Line| shares && line.shares && line.usage == usage && line.session.is_open();
+        let is_usable = |line: &Line| {
+            shares
+                && line.shares
+                && (line.kind.usage, line.kind.is_cover) == (usage, is_cover)
+                && line.session.is_open()
+                && !(is_cover && line.session.is_idle())
+        };
         let open = self.processes[host].lines.iter().position(is_usable);
         if open.is_none() && join.connect_within.is_none() {
             return Input::NoConnection;
         }
-        let at = open.unwrap_or_else(|| self.open(host, usage, shares));
+        let kind = HoldKind { timeouts: self.plan.hosts[host].timeouts(), ..join.kind };
+        let at = open.unwrap_or_else(|| self.open(host, kind, shares));
         let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
         let needed = reservation_life(timeouts, span(overlap));
         let life = match self.plan.hosts[host].max_pause {
             0 => needed,
             seconds => Duration::from_secs(seconds),
         };
+        let needed = needed.min(life);
         let life = life.max(Duration::from_secs(self.plan.reservation_time));
         let entry = |id, mode| Entry {
             id,

@@ -175,7 +175,13 @@ impl World {
     }
 
     pub fn replace(&mut self, up_by: Moment, is_old: bool) {
-        let (master, tells) = (self.masters.latest(), self.dice.one_in(2));
+        let tells = self.dice.one_in(2);
+        self.replace_master(up_by, is_old, tells);
+    }
+
+    /// Like [`replace`](Self::replace). `tells` says whether the old connections close.
+    pub fn replace_master(&mut self, up_by: Moment, is_old: bool, tells: bool) {
+        let master = self.masters.latest();
         self.sever(|conn| conn.server == master, tells);
         self.masters.all[master].up_at = Moment::MAX;
         self.masters.replace(up_by.min(self.now + TIMEOUT / 5), is_old);
@@ -213,7 +219,7 @@ impl World {
         let until = now + self.dice.between(MS, if is_mild { TIMEOUT / 3 } else { 3 * TIMEOUT });
         let can_fail = |host: &usize| {
             let Setting { reconnects, is_command, .. } = self.plan.hosts[*host];
-            reconnects || is_command && fault == Fault::Reset
+            reconnects || self.plan.has_defaults || is_command && fault == Fault::Reset
         };
         let hosts: Vec<_> = (0..self.processes.len()).filter(can_fail).collect();
         // Failures of holders matter most.

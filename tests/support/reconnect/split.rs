@@ -78,7 +78,7 @@ impl Split<'_> {
         let session = format!("session_ms={}", PATIENT.as_millis());
         let pair = |(kind, name): (Kind, String)| {
             let shared = format!("shared={}", u8::from(kind.shares_connection));
-            let options = ["reconnect=1", "fencing_clock=1", &session, &shared];
+            let options = ["reconnect=1", "fencing=1", &session, &shared];
             let [mut holder, mut waiter] = [holders, waiters]
                 .map(|end| Worker::spawn_under(&end, &self.url, &name, &options, &[]));
             kind.hold(&mut holder);

@@ -157,11 +157,7 @@ module Portalock
         check_number(value, "the pool size", 0, 1024) if name == :pool_size
         check_number(value, "take", 1, 256) if name == :take
 
-        setter = :"pl_#{kind}_options_set_#{name}"
-        return Native.call(setter, pointer, *values) if Native.respond_to?(setter)
-
-        # An older library lacks the setters of newer options, which are off by default.
-        raise Unsupported, "libportalock #{Native.pl_version} lacks the option #{name}" if value
+        Native.call(:"pl_#{kind}_options_set_#{name}", pointer, *values)
       end
 
       def span(name, seconds)

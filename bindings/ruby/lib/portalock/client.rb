@@ -43,7 +43,7 @@ module Portalock
     #   contain. The default is the host of the URL, or the host that the sentinels or the cluster nodes name
     # @param tls_insecure_no_verification [Boolean, nil] accept any certificate. This is for tests only
     # @raise [Invalid] an argument is not valid
-    # @raise [Unsupported] the scheme is unknown, or a PEM text is given and the library is older than 0.10.0
+    # @raise [Unsupported] the scheme is unknown
     def initialize(url, connect_timeout: nil, pool_size: nil, shared_connection: nil, keepalive: nil,
                    idle_timeout: nil, prefix: nil, password_file: nil, **tls)
       @url = Arguments.text(url, "the URL")

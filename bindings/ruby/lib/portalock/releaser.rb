@@ -70,9 +70,7 @@ module Portalock
     # error cannot ask the library itself, because the lock may be closed by then.
     # @return [Error, nil] the same failure
     def note_limit(failure, hold)
-      if failure.is_a?(Lost) && Native.respond_to?(:pl_hold_reached_limit)
-        failure.reached_limit = Native.pl_hold_reached_limit(@handle.pointer_until_freed, hold)
-      end
+      failure.reached_limit = Native.pl_hold_reached_limit(@handle.pointer_until_freed, hold) if failure.is_a?(Lost)
       failure
     end
 

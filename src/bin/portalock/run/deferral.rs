@@ -13,10 +13,26 @@ const SEEN_AFTER: Duration = Duration::from_secs(3);
 /// An acquire that queues behind others during a pause hears of that pause within this time.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
 
-static KNOWN_PAUSE: Mutex<KnownPause> =
-    Mutex::new(KnownPause { at: None, ends: None, is_new: false, queued_at: None, outbox: None });
+static KNOWN_PAUSE: Mutex<KnownPause> = Mutex::new(KnownPause {
+    keeper: Keeper::Server,
+    at: None,
+    ends: None,
+    is_new: false,
+    queued_at: None,
+    outbox: None,
+});
+
+/// Who keeps a pause.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Keeper {
+    /// The server, so that holders can reconnect.
+    Server,
+    /// This client, so that the holders of the old master can stop. Observers do not see it.
+    Client,
+}
 
 struct KnownPause {
+    keeper: Keeper,
     at: Option<Instant>,
     ends: Option<Instant>,
     /// Whether the user has yet to be told.
@@ -36,9 +52,10 @@ pub fn report_to(outbox: Outbox) {
 }
 
 /// Records a pause that the library has reported, and wakes the main thread to tell the user.
-pub fn hear(left: Duration) {
+pub fn hear(keeper: Keeper, left: Duration) {
     let mut heard = heard();
     let now = Instant::now();
+    heard.keeper = keeper;
     heard.at = Some(now);
     heard.ends = now.checked_add(left);
     heard.is_new = true;
@@ -64,7 +81,7 @@ pub fn was_taken_before() -> bool {
 /// early.
 pub fn shorten(left: Duration) {
     let mut heard = heard();
-    if heard.at.is_some_and(|at| at.elapsed() < SEEN_AFTER) {
+    if heard.keeper == Keeper::Client || heard.at.is_some_and(|at| at.elapsed() < SEEN_AFTER) {
         return;
     }
     heard.ends =
@@ -81,9 +98,11 @@ pub fn left_with(extra: Duration) -> Option<Duration> {
     heard().ends?.checked_add(extra)?.checked_duration_since(Instant::now())
 }
 
-/// What is left of the pause, but only at the first call after its report, so that the user is told
-/// once.
-pub fn take_new() -> Option<Duration> {
-    let is_new = std::mem::take(&mut heard().is_new);
-    if is_new { left() } else { None }
+/// Who keeps the pause and what is left of it, but only at the first call after its report, so that
+/// the user is told once.
+pub fn take_new() -> Option<(Keeper, Duration)> {
+    let mut heard = heard();
+    let keeper = std::mem::take(&mut heard.is_new).then_some(heard.keeper);
+    drop(heard);
+    keeper.zip(left())
 }

@@ -7,6 +7,7 @@ use portalock::{Client, Error, Lock, Status, Wait, WaitReason};
 use rustix::process::Signal;
 
 use super::deferral;
+use super::deferral::Keeper;
 use super::job::stop_by;
 use super::live::Live;
 use super::names::outer_names;
@@ -64,7 +65,8 @@ pub fn wait_for_lock(
     silence::forget();
     lock.on_wait(|reason| match reason {
         WaitReason::Queued => deferral::hear_of_queue(),
-        WaitReason::Pause(left) => deferral::hear(left),
+        WaitReason::Pause(left) => deferral::hear(Keeper::Server, left),
+        WaitReason::NewMaster(left) => deferral::hear(Keeper::Client, left),
         WaitReason::Silence { channel, description } => silence::tell(channel, description),
     });
     inbox.catch_terminal_stops(true);
@@ -163,12 +165,16 @@ fn tell_further_periods(arguments: &Run) {
 
 /// Reports the pause that delays the acquire, once for each pause.
 fn tell_pause(client: &Client, arguments: &Run) {
-    let Some(left) = deferral::take_new() else { return };
+    let Some((keeper, left)) = deferral::take_new() else { return };
     let names: Vec<_> = arguments.names().map(|name| quote(name)).collect();
-    // Without `--reconnect`, only a pause that a client has stored on the server delays the run.
-    // `portalock evict` can end that.
-    let hint = if arguments.reconnect { client.pause_hint() } else { pause::REMEDY };
-    say(&format!("{}: {}{hint}", names.join(" and "), pause::reason(left)));
+    let reason = match keeper {
+        Keeper::Client => pause::reason_of_client(left),
+        Keeper::Server if arguments.reconnect => pause::reason(left) + client.pause_hint(),
+        // Without `--reconnect`, the server delays the run only with a pause that a client has
+        // stored there. `portalock evict` can end that.
+        Keeper::Server => pause::reason(left) + pause::REMEDY,
+    };
+    say(&format!("{}: {reason}", names.join(" and ")));
 }
 
 fn patience(arguments: &Run, spent: Duration) -> Wait {
@@ -426,7 +432,8 @@ impl Waiting<'_> {
     /// Reports a fault that the ping does not show. For example, the master answers, but too few
     /// sentinels name it.
     fn tell_lasting_fault(&mut self) {
-        if let Some(message) = self.faults.check(self.lock.outage())
+        if let Some(message) =
+            self.faults.check(self.lock.outage().filter(|_| deferral::left().is_none()))
             && self.left().is_some()
         {
             self.live.erase();

@@ -19,6 +19,10 @@ pub trait HeldParts: Parts {
     fn limit_holds(&mut self, span: Duration);
     /// Releases the granted parts, which keep others out until this time.
     fn release_at(&mut self, time: Instant);
+    /// Returns whether a cover has taken over the parts of the lost hold.
+    fn are_covered(&self) -> bool;
+    /// Returns the end of the latest pause after a server's start that a part has had to wait for.
+    fn end_of_start_pause(&self) -> Option<Instant>;
     /// Says that no change of a part matters until the next acquire.
     fn stop_waking(&mut self);
 }
@@ -45,7 +49,11 @@ pub struct CompositeMachine {
 
 enum State {
     Idle,
-    Acquiring(Limit),
+    Acquiring {
+        limit: Limit,
+        /// The time up to which `limit` already allows for pauses after a server's start.
+        excused: Instant,
+    },
     Held,
     Releasing,
     /// This state lasts until a release has returned the loss, or until the next acquire begins.
@@ -66,7 +74,7 @@ impl CompositeMachine {
 
     /// Whether an acquire is under way.
     pub fn is_acquiring(&self) -> bool {
-        matches!(self.state, State::Acquiring(_))
+        matches!(self.state, State::Acquiring { .. })
     }
 
     /// Whether the composite holds, as far as it has followed its parts.
@@ -93,7 +101,8 @@ impl CompositeMachine {
     /// Begins an acquire. [`follow_parts`](Self::follow_parts) takes its first step.
     pub fn begin(&mut self, wait: Wait, parts: &mut impl HeldParts) {
         debug_assert!(self.check_unused().is_ok());
-        self.state = State::Acquiring(Limit::of(wait, parts.now()));
+        let now = parts.now();
+        self.state = State::Acquiring { limit: Limit::of(wait, now), excused: now };
         self.recipe.reset(parts);
     }
 
@@ -104,8 +113,8 @@ impl CompositeMachine {
         report: impl FnOnce(&mut P, Outcome),
     ) {
         match self.state {
-            State::Acquiring(limit) => match self.recipe.step(parts, limit) {
-                Ok(None) => {}
+            State::Acquiring { limit, .. } => match self.recipe.step(parts, limit) {
+                Ok(None) => self.excuse_start_pause(parts),
                 Ok(Some(granted)) => self.grant(granted, parts, report),
                 Err(error) => self.fail(error, parts, report),
             },
@@ -115,6 +124,17 @@ impl CompositeMachine {
                 }
             }
             State::Idle | State::Releasing | State::Lost(_) => {}
+        }
+    }
+
+    /// Keeps the pause after a server's start from counting against the timeout, as a single lock
+    /// does.
+    fn excuse_start_pause(&mut self, parts: &impl HeldParts) {
+        if let State::Acquiring { limit: Limit::Until(end), excused } = &mut self.state
+            && let Some(until) = parts.end_of_start_pause().filter(|until| until > excused)
+        {
+            *end += until.saturating_duration_since(parts.now().max(*excused));
+            *excused = until;
         }
     }
 
@@ -195,8 +215,8 @@ impl CompositeMachine {
         report(parts, Outcome::Granted(granted));
     }
 
-    /// The other parts stay held for the grace, while the program stops its work. It hears of the
-    /// loss first, because the grace may be zero.
+    /// The other parts stay held for the grace, while the program stops its work, or under a cover
+    /// until its release. It hears of the loss first, because the grace may be zero.
     fn lose<P: HeldParts>(
         &mut self,
         loss: Loss,
@@ -207,6 +227,8 @@ impl CompositeMachine {
         self.state = State::Lost(loss.clone());
         report(parts, Outcome::Lost(loss));
         let grace = if Mutant::FreePartsAtLoss.is_on() { Duration::ZERO } else { self.grace };
-        parts.release_at(parts.now() + grace);
+        if !parts.are_covered() {
+            parts.release_at(parts.now() + grace);
+        }
     }
 }

@@ -112,9 +112,9 @@ fn a_leave_that_a_busy_server_refuses_is_repeated() {
 }
 
 #[test]
-fn a_negative_fencing_counter_fails_only_its_own_lock() {
+fn an_invalid_fencing_counter_fails_only_its_own_lock() {
     let server = Server::start();
-    server.run::<()>(&["SET", "other-fence", "-5"]);
+    server.run::<()>(&["SET", "other-fence", "no number"]);
     let client = sharing_client(&server.url());
     let leader = held(lock(&client, "leader"));
     assert_eq!(status(fenced_lock(&client, "other").acquire(Wait::For(LONG))), Status::Fence);

@@ -7,7 +7,6 @@ use portalock::{LockOptions, Mode, Status};
 
 use crate::support::cut_off::{GRACE, Held, Kind, Topology, granted, pairs, side_by_side};
 use crate::support::proxy::{BOTH_WAYS, Direction};
-use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, sharing_client, status, wait};
 
@@ -17,8 +16,8 @@ fn session(timeout: u64, grace: u64) -> LockOptions {
     options
 }
 
-/// Options without a session timeout.
-fn older(unavailable: u64, interval: u64) -> LockOptions {
+/// Options that set only the times of the checks.
+fn checks(unavailable: u64, interval: u64) -> LockOptions {
     let mut options = LockOptions::new();
     options.unavailable_timeout(ms(unavailable)).unwrap();
     options.health_check_interval(ms(interval)).unwrap();
@@ -45,10 +44,15 @@ fn times_out_of_range_are_refused_by_name() {
 }
 
 #[test]
-fn an_observer_sees_the_time_of_each_holder() {
+fn an_observer_sees_the_time_of_each_hchecks() {
     let server = Server::start();
-    let times =
-        [(LockOptions::new(), 4_500), (session(9_000, 3_000), 12_000), (older(8_000, 0), 8_000)];
+    let times = [
+        (LockOptions::new(), 4_500),
+        (session(9_000, 3_000), 12_000),
+        (checks(1_000, 10_000), 4_500),
+        // The session timeout is 4/3 of the first time.
+        (checks(9_000, 0), 12_500),
+    ];
     for client in [client(&server.url()), sharing_client(&server.url())] {
         for (options, time) in &times {
             let held = Held::new(client.lock("jobs", options.clone()).unwrap(), Mode::Exclusive);
@@ -61,7 +65,7 @@ fn an_observer_sees_the_time_of_each_holder() {
 #[test]
 fn waiters_with_other_times_never_hold_before_the_holders_grace_is_over() {
     let server = Server::start();
-    let waiters = [LockOptions::new(), session(2_000, 0), older(500, 500), session(600_000, 0)];
+    let waiters = [LockOptions::new(), session(2_000, 0), checks(500, 500), session(600_000, 0)];
     side_by_side(&pairs(&Kind::all(), &[0, 1, 2, 3]), |(kind, waiter), name| {
         let network = Topology::of(&server).network();
         let holder = kind.client(&network.url).lock(name, session(5_000, 2_000)).unwrap();
@@ -86,22 +90,27 @@ fn reap_silent_spares_a_holder_that_announces_minutes() {
 
 /// The worst moment: the server has just executed a check, and the message does not come back.
 #[test]
-fn two_never_hold_with_checks_in_half_of_the_unavailable_timeout() {
+fn a_holder_that_sets_only_the_times_of_the_checks_gets_its_grace() {
     let server = Server::start();
-    let network = Topology::of(&server).network();
-    let [holder, next] = [&network.url, &server.url()]
-        .map(|url| client(url).lock("jobs", older(4_000, 2_000)).unwrap());
-    let holder = Held::new(holder, Mode::Exclusive);
-    network.silence_at(|way, text| way == Direction::ToClient && text.contains("health"));
-    assert!(wait_until(LONG, || network.is_silent()));
-    holder.stops_before(ms(0), || granted(&next));
+    side_by_side(
+        &[&checks(1_000, 10_000), &checks(1_000, 0), &checks(4_000, 2_000)],
+        |options, name| {
+            let network = Topology::of(&server).network();
+            let [holder, next] = [&network.url, &server.url()]
+                .map(|url| client(url).lock(name, options.clone()).unwrap());
+            let holder = Held::new(holder, Mode::Exclusive);
+            network.silence_at(|way, text| way == Direction::ToClient && text.contains("health"));
+            assert!(wait_until(LONG, || network.is_silent()));
+            holder.stops_before(GRACE, || granted(&next));
+        },
+    );
 }
 
 #[test]
 fn default_waiters_never_hold_within_the_holders_unavailable_timeout() {
     let server = Server::start();
     let network = Topology::of(&server).network();
-    let holder = client(&network.url).lock("jobs", older(20_000, 0)).unwrap();
+    let holder = client(&network.url).lock("jobs", checks(20_000, 0)).unwrap();
     granted(&holder);
     network.silence(BOTH_WAYS);
     lone_lock(&server.url(), "jobs").try_acquire().unwrap_err();
@@ -112,7 +121,7 @@ fn default_waiters_never_hold_within_the_holders_unavailable_timeout() {
 #[test]
 fn two_never_hold_a_long_lock_when_a_short_one_of_its_client_is_reaped() {
     let server = Server::start();
-    side_by_side(&[&older(20_000, 0), &session(20_000, 0)], |options, name| {
+    side_by_side(&[&checks(20_000, 0), &session(20_000, 0)], |options, name| {
         let network = Topology::of(&server).network();
         let client = sharing_client(&network.url);
         let short = Held::new(lock(&client, name), Mode::Exclusive);
@@ -131,31 +140,14 @@ fn the_check_interval_of_a_freed_lock_does_not_stay() {
     let server = Server::start();
     let network = Topology::of(&server).network();
     let client = sharing_client(&network.url);
-    let fast = client.lock("fast", older(1_000, 250)).unwrap();
+    let fast = client.lock("fast", checks(1_000, 250)).unwrap();
     granted(&fast);
     fast.release_wait(LONG).unwrap();
     drop(fast);
-    let slow = client.lock("slow", older(8_000, 30_000)).unwrap();
+    let slow = client.lock("slow", checks(8_000, 30_000)).unwrap();
     granted(&slow);
     network.silence(BOTH_WAYS);
     sleep(ms(1_000));
     network.mend();
     slow.release_wait(LONG).unwrap();
-}
-
-#[test]
-fn options_that_allow_an_overlap_are_warned_of_once() {
-    let server = Server::start();
-    let cases: [(&[&str], &str); 5] = [
-        (&[], "0"),
-        (&["unavailable_ms=8000"], "1"),
-        (&["health_ms=0"], "1"),
-        (&["unavailable_ms=4000", "health_ms=2000"], "0"),
-        (&["health_ms=0", "session_ms=4000"], "0"),
-    ];
-    for (options, count) in cases {
-        let mut worker = Worker::spawn_with(&server.url(), "jobs", options);
-        worker.expect("switch other", "switched");
-        worker.expect("warnings session_timeout", count);
-    }
 }

@@ -10,7 +10,7 @@ use crate::{LONG, ms, wait};
 const PAGE: &str = include_str!("../../../../docs/operations.md");
 
 #[test]
-fn the_rules_of_the_page_and_of_earlier_releases_allow_every_step() {
+fn the_rule_of_the_page_allows_every_step_and_the_first_ones_all_but_tokens() {
     needs!(Users);
     let releases = [
         include_str!("../../../rules/server-0.1.0.acl"),
@@ -20,7 +20,8 @@ fn the_rules_of_the_page_and_of_earlier_releases_allow_every_step() {
         for rules in releases.into_iter().chain([PAGE]) {
             scope.spawn(move || {
                 let words = user_in(rules, "portalock");
-                assert_eq!(failed_steps(&words, None), [], "{words:?}");
+                let refused = (rules != PAGE).then(|| ("PL_DENIED".to_owned(), vec!["token"]));
+                assert_eq!(failed_steps(&words, Some("+time")), refused.as_slice(), "{words:?}");
                 Setup::new(&user_in(rules, "watcher")).probe().unwrap();
             });
         }

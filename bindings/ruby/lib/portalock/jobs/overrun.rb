@@ -6,20 +6,9 @@ module Portalock
   # Raised in a job that exceeds its +hold_at_most+ with <tt>on_overrun: :interrupt</tt>. It is not a StandardError, so
   # that a <tt>rescue => e</tt> in the job cannot catch it and go on without the lock. The job then fails with {Lost}.
   class Overrun < Exception # rubocop:disable Lint/InheritException
-    # The message by which versions 0.6.0 and 0.7.0 of the C library report that a hold has reached +hold_at_most+. With
-    # them, only the message tells this loss from others: they lack pl_hold_reached_limit, and their reason +:evicted+
-    # also stands for an operator's eviction.
-    LOSS = /\Athe lock was lost: the hold has reached its limit of \d+ ms \(hold_at_most\)/
-    private_constant :LOSS
-
     # @return [Boolean] whether this error of a release says that the hold has ended at its time limit
     # @api private
-    def self.reported_by?(error)
-      return false unless error.is_a?(Lost)
-      return error.message.match?(LOSS) unless Native.respond_to?(:pl_hold_reached_limit)
-
-      error.reached_limit || false
-    end
+    def self.reported_by?(error) = (error.is_a?(Lost) && error.reached_limit) || false
 
     # Yields, and interrupts the block after so many seconds.
     # @raise [Lost]
