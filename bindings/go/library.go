@@ -22,3 +22,6 @@ func checkLibrary() error {
 		"libportalock %s is too old for this Go package: install the library of the same release",
 		C.GoString(C.pl_version())))
 }
+
+// cover is the only caller of the newest function, because a call from another file would make the reference strong.
+func cover(lock *C.pl_lock, hold C.pl_hold) { C.pl_hold_cover(lock, hold) }

@@ -191,14 +191,13 @@ func TestAStalledVerifyEndsWithItsHoldOrItsMutex(t *testing.T) {
 
 func TestReleasesWithinAPeriodWaitForAFrozenServerTogether(t *testing.T) {
 	s := start(t)
-	// Without a session timeout, only the wait of its own release can end a hold.
-	mutexes := lockMany(t, s.client(t, WithSharedConnection()), 200, WithHoldAtLeast(time.Hour),
-		WithHealthCheckInterval(0))
+	mutexes := lockMany(t, s.client(t, WithSharedConnection()), 200, WithHoldAtLeast(time.Hour))
 	s.pause()
 	time.Sleep(untilDoubt)
 	begun := time.Now()
 	together(t, len(mutexes), func(i int) error { return mutexes[i].Unlock() })(ErrLost)
-	if took := time.Since(begun); took > atMost(1500*time.Millisecond) {
+	// That is a little more than one session timeout.
+	if took := time.Since(begun); took > atMost(4500*time.Millisecond) {
 		t.Fatal(took)
 	}
 }

@@ -60,10 +60,12 @@ const PROMISES: [(&str, Promise); 20] = [
     ("%H worker", Promise::Turns),
 ];
 
+/// The wait that this period implies has to outlast the recovery pause.
+const BRIEF_PERIOD: &str = "150s --session-timeout=6s --grace=1s";
 /// Shorter times, a date that does not change at midnight, and the programs in the working directory.
 const CHANGES: [(&str, &str); 9] = [
-    ("20h", "150s"),
-    ("24h", "150s"),
+    ("20h", BRIEF_PERIOD),
+    ("24h", BRIEF_PERIOD),
     ("$(date ", "$(date -d @0 "),
     ("60s", "12s"),
     ("--grace 30s", "--grace 3s"),
