@@ -1,9 +1,6 @@
 // Which holds keep others out after a restart. argv[1] is the server's URL.
 #include "check.hpp"
 
-#include <mutex>
-#include <shared_mutex>
-
 namespace pl = portalock;
 
 int main(int, char **argv)

@@ -267,7 +267,8 @@ impl Server {
 
     /// Returns the TLS port if there is one, and otherwise the TCP port.
     pub fn open_port(&self) -> u16 {
-        self.setting("--tls-port").map_or(self.port(), |port| port.parse().unwrap())
+        self.await_grants();
+        self.setting("--tls-port").map_or_else(|| self.port(), |port| port.parse().unwrap())
     }
 
     /// Returns the first address of the server.

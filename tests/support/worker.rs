@@ -43,7 +43,7 @@ impl Worker {
     }
 
     /// Starts a worker with these options for its lock and client: `health_ms=`, `unavailable_ms=`,
-    /// `session_ms=`, `connect_ms=`, `fencing=`, `fencing=`, `reconnect=` and `shared=`, each
+    /// `session_ms=`, `connect_ms=`, `fencing=`, `reconnect=` and `shared=`, each
     /// with a number.
     pub fn spawn_with(url: &str, name: &str, options: &[&str]) -> Self {
         Self::spawn_program(&mut Self::command(url, name, options))

@@ -28,6 +28,10 @@ pub enum Deferral {
 }
 
 impl Recovery {
+    pub(crate) fn is_cover(&self) -> bool {
+        matches!(self, Self::Covers(_))
+    }
+
     /// Returns why an attempt must not get the lock from `master`, which has answered its join.
     /// `own` is the attempt's session timeout plus grace, and `in_use` receives its use of the master.
     pub(super) fn deferral(

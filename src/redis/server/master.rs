@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
 use super::server::{Kind, Server};
+use super::uptime::least_uptime;
 use crate::protocol::MasterId;
 use crate::redis::resp::field;
 
@@ -38,16 +39,9 @@ impl Master {
     /// Reads the reply to `INFO server`, which is empty if the server has refused it.
     pub(super) fn read(&mut self, info: &str, now: Instant) {
         self.id.run = field(info, "run_id").map(hash);
-        // The server subtracts two times in whole seconds, so the process may have started as late
-        // as the end of the earlier second.
-        let number = |name| field(info, name)?.parse::<u64>().ok();
-        let fraction = Duration::from_micros(number("server_time_usec").unwrap_or(0) % 1_000_000);
-        let age = number("uptime_in_seconds").map(|seconds| {
-            Duration::from_secs(seconds)
-                .saturating_add(fraction)
-                .saturating_sub(Duration::from_secs(1))
-        });
-        self.started = age.and_then(|age| now.checked_sub(age));
+        let time = field(info, "server_time_usec").and_then(|text| text.parse::<u64>().ok());
+        let fraction = Duration::from_micros(time.unwrap_or(0) % 1_000_000);
+        self.started = least_uptime(info, fraction).and_then(|age| now.checked_sub(age));
     }
 
     /// Adds what another connection knows of the same master.

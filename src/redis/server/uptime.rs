@@ -17,12 +17,18 @@ pub(super) fn info_command(term: &MasterTerm) -> &'static [&'static str] {
     }
 }
 
+/// The least time for which the server has run, if the reply to `INFO` tells. `fraction` is how much
+/// of its present second is known to have passed.
+pub(super) fn least_uptime(info: &str, fraction: Duration) -> Option<Duration> {
+    let seconds: u32 = field(info, "uptime_in_seconds")?.parse().ok()?;
+    // The server subtracts two times in whole seconds, so it may have started as late as the end of
+    // the earlier second.
+    Some((Duration::from_secs(seconds.into()) + fraction).saturating_sub(Duration::from_secs(1)))
+}
+
 pub(super) fn read_info(term: &mut MasterTerm, info: &str) {
-    let seconds = field(info, "uptime_in_seconds").and_then(|text| text.parse::<u32>().ok());
     let replies = term.age_replies();
-    // The server subtracts two times in whole seconds, so its uptime can be almost a second too
-    // high.
-    replies.uptime = Duration::from_secs(seconds.unwrap_or(0).saturating_sub(1).into());
+    replies.uptime = least_uptime(info, Duration::ZERO).unwrap_or_default();
     replies.never_followed = never_followed(info);
 }
 

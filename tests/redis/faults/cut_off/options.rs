@@ -44,7 +44,7 @@ fn times_out_of_range_are_refused_by_name() {
 }
 
 #[test]
-fn an_observer_sees_the_time_of_each_hchecks() {
+fn an_observer_sees_the_time_of_each_holder() {
     let server = Server::start();
     let times = [
         (LockOptions::new(), 4_500),
